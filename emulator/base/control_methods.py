@@ -33,6 +33,7 @@ class NodeMethod(StrEnum):
     TRACE_COLLECT_ALL = auto()
     PROBE_LOOKUP = auto()
     PROBE_REQUEST = auto()
+    PROBE_BACKENDS = auto()
     PROBE_HOLD = auto()
     PROBE_FULL_SIZE = auto()
     PROBE_RELEASE = auto()

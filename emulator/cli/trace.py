@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import math
 from dataclasses import asdict
-from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.diagnosis.matrix import trace_matrix
@@ -16,9 +17,6 @@ from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.map import trace_files
-
-if TYPE_CHECKING:
-    import argparse
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -34,7 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             action="store_const",
             const=version,
             default=0,
-            help=f"use IPv{version} (default: the primary family of the Service or the cluster)",
+            help=f"use IPv{version} (default: the family that the client prefers)",
         )
     parser.add_argument(
         "-n",
@@ -44,9 +42,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--timeout",
-        type=float,
+        type=_seconds,
         metavar="SECONDS",
-        help=f"seconds to wait for a response (default: {DEFAULT_TIMEOUT_S:g}, or "
+        help=f"time to wait for a response, such as 2 or 500ms (default: {DEFAULT_TIMEOUT_S:g}, or "
         f"{PATIENT_TIMEOUT_S:g} for delayed packets and HTTP responses)",
     )
     parser.add_argument(
@@ -94,6 +92,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     # With nargs="?", argparse would reject an option between the two.
     source.required = target.required = False
+
+
+def _seconds(text: str) -> float:
+    try:
+        return parse_duration_s(text) or float(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(
+            f"must be a number of seconds or a duration such as 500ms, got {text!r}"
+        ) from None
 
 
 def run(args: argparse.Namespace) -> int:

@@ -5,20 +5,21 @@ from __future__ import annotations
 import asyncio
 import math
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from functools import partial
+from itertools import chain
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
-from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, summarize
+from podwire.emulator.diagnosis.core.choices import LOSS_PROBES, further_probes, links_of, summarize
+from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, requested
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.targets import DEFAULT_PORTS
 from podwire.emulator.net.addr import address_or_none, join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Destination, Exchange, Result
-    from podwire.emulator.diagnosis.core.exchanges import Summary
+    from podwire.emulator.diagnosis.core.attempt import Destination, Exchange
     from podwire.emulator.diagnosis.sender import Sender
     from podwire.emulator.diagnosis.targets import Target, Targets
     from podwire.emulator.host.control.node_messages import (
@@ -27,16 +28,24 @@ if TYPE_CHECKING:
         ProbeOutcome,
     )
 
+    Server = tuple[str, int]
+
 # A probe across two nodes takes about a millisecond; a TCP SYN is sent again after 1 s.
 DEFAULT_TIMEOUT_S: Final = 1.0
 # For a probe that was not dropped and may only be delayed, and for an HTTP response.
 PATIENT_TIMEOUT_S: Final = 10.0
 LOOKUP_TIMEOUT_S: Final = 30.0
-# With 30 % loss in one direction, all of them pass in less than one trace of a thousand.
-LOSS_PROBES: Final = 20
-MAX_ENDPOINTS: Final = 16
+MAX_ENDPOINTS: Final = 128
+# Endpoints of a larger Service are probed directly, unless these probes happen to reach them.
+MAX_BALANCED: Final = 16
+# The probes of a round, and of all rounds, with which untried choices are sought.
+MAX_ROUND: Final = 256
+MAX_PROBES: Final = 1536
+# The same for connections that the application sees, and those that measure a failure's share.
+MAX_CONNECTION_ROUNDS: Final = 16
+SHARE_CONNECTIONS: Final = 12
 MAX_REQUESTS: Final = 32
-# Repetitions of a lookup whose queries are only sometimes lost.
+# Repetitions of a lookup whose queries are only sometimes lost, or for each server that can answer.
 MAX_LOOKUPS: Final = 12
 # Links with ever smaller MTUs that one path can have.
 MAX_MTU_STEPS: Final = 4
@@ -63,57 +72,91 @@ class Prober:
     """Makes one ``Attempt``; ``probes`` has its packets, and ``notes`` what was not tried."""
 
     def __init__(self, sender: Sender, targets: Targets, options: Options) -> None:
-        self._sender, self._targets, self._options = sender, targets, options
+        self.sender, self.targets, self.options = sender, targets, options
         self._timeout_s = options.timeout_s or DEFAULT_TIMEOUT_S
         self._patience_s = options.timeout_s or PATIENT_TIMEOUT_S
         self.probes: list[Probed] = []
         self.notes: list[str] = []
         self._mtus: dict[tuple[str, int], None] = {}
+        # The endpoints and next hops that working probes have met.
+        self._links: set[tuple[str, str]] = set()
+        self._share = 0.0
 
     async def attempt(self, target: Target) -> Attempt:
         """Probe a target; if its lookup fails, the API's addresses are still tried."""
-        client, destination = self._sender.client, target.destination
+        client, destination = self.sender.client, target.destination
         lookup = await self._look_up(target) if target.name else None
         addresses = (lookup.addresses if lookup else ()) or target.addresses
-        if len(addresses) > MAX_ENDPOINTS:
-            self.notes.append(f"only {MAX_ENDPOINTS} of {len(addresses)} addresses were tried")
+        servers = target.servers or [(each, destination.port) for each in addresses]
+        if len(servers) > MAX_ENDPOINTS:
+            self.notes.append(f"only {MAX_ENDPOINTS} of {len(servers)} addresses were tried")
         sent, losses = 0, []
-        if addresses:
-            summary = await self._connect(addresses[:MAX_ENDPOINTS], destination)
+        if servers:
+            summary = summarize(await self._connect(servers[:MAX_ENDPOINTS], destination))
             self.probes += summary.probes
+            self._fails(summary.share)
             sent, losses = summary.sent, [each.exchange for each in summary.lost]
-            is_open = not any(each.exchange.failed for each in summary.probes)
-            if is_open and destination.protocol == "tcp" and not losses:
-                await self._full_size(summary.probes)
-            if is_open and destination.scheme:
-                destination = await self._request(target, summary.probes)
-        exchanges = tuple(each.exchange for each in self.probes)
+            connects = [each.exchange for each in summary.probes]
+            if not summary.share and destination.protocol == "tcp" and not losses:
+                self.probes += await self._cover(connects, self._both_ways)
+            if not summary.share and destination.scheme:
+                destination = await self._request(target, connects)
         return Attempt(
             client,
             destination,
             lookup,
-            exchanges,
+            tuple(each.exchange for each in self.probes),
             sent,
             len(losses),
             tuple(losses),
-            self._sender.routers,
+            self.sender.routers,
             tuple(self._mtus),
-            self._sender.nics,
+            self.sender.nics,
+            share=self._share,
         )
+
+    def _fails(self, share: float) -> None:
+        """Record the share of failures at one stage."""
+        self._share = max(self._share, share)
+
+    async def _explore(
+        self,
+        first: Sequence[Probed],
+        endpoints: Mapping[Server, int],
+        send: Callable[[list[Server]], Awaitable[list[Probed]]],
+    ) -> list[list[Probed]]:
+        """Repeat probes until they have met every choice; return those of each server."""
+        found: dict[Server, list[Probed]] = {each: [] for each in endpoints}
+        new, count = first, 0
+        while new:
+            for each in new:
+                found[each.exchange.address, each.exchange.port].append(each)
+            count += len(new)
+            may_work = any(not each.exchange.failed for own in found.values() for each in own)
+            more = [
+                server
+                for server, own in found.items()
+                for _ in range(further_probes(own, endpoints[server], may_work=may_work))
+            ]
+            if more and count >= MAX_PROBES:
+                self.notes.append(f"some paths may be untried after {count} probes")
+                break
+            new = await send(more[:MAX_ROUND]) if more else ()
+        return [*found.values()]
 
     # The lookup
 
     async def _look_up(self, target: Target) -> Lookup:
-        client = self._sender.client
-        hosts_only = bool(client.pod and target.addresses) and not await self._targets.has_dns()
+        client = self.sender.client
+        hosts_only = bool(client.pod and target.addresses) and not await self.targets.has_dns()
 
         async def resolve(timeout_s: float) -> LookupOutcome | None:
-            return await self._sender.source.probe_lookup(
+            return await self.sender.source.probe_lookup(
                 client.namespace,
                 client.pod,
                 target.name,
                 hosts_only=hosts_only,
-                version=self._targets.version,
+                version=self.targets.version,
                 timeout_s=timeout_s,
             )
 
@@ -122,7 +165,7 @@ class Prober:
             error = "" if target.addresses else "NXDOMAIN"
             return Lookup(target.name, "api", target.addresses, error=error)
         for _ in range(DNS_START_POLLS):
-            if found["error"] not in _UNANSWERED or not await self._targets.is_dns_starting():
+            if found["error"] not in _UNANSWERED or not await self.targets.is_dns_starting():
                 break
             await asyncio.sleep(DNS_POLL_S)
             found = await resolve(DNS_POLL_S) or found
@@ -144,6 +187,7 @@ class Prober:
             tuple(found["search"]),
             found["duration_s"],
             found["question"].rstrip(".") if found["source"] == "dns" else "",
+            versions=tuple(found.get("versions", ())),
         )
 
     async def _trace_queries(
@@ -151,110 +195,156 @@ class Prober:
     ) -> LookupOutcome:
         """Record a query like the resolver's, and repeat a lookup that may succeed later."""
         is_silent = found["error"] == "timeout"
-        queries = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
+        by_server = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
+        queries = [each for own in by_server for each in own]
+        # A retry can meet the failing replica or path again, unless another server takes it.
+        summaries = [summarize([own]) for own in by_server]
+        if 0 < (share := min((each.share for each in summaries), default=0)) < 1:
+            self._fails(share)
+            self.probes += [each for each in summaries[0].probes if each.exchange.failed][:1]
+            return {**found, "error": "timeout"}
         is_blocked = all(q.exchange.failed and q.has_ended for q in queries)
         if is_silent and not (is_blocked and len(found["servers"]) == 1):
             is_lossy = any(each.has_ended for each in queries)
             for _ in range(MAX_LOOKUPS if is_lossy and not is_blocked else 1):
-                found = await resolve(self._options.timeout_s or LOOKUP_TIMEOUT_S) or found
+                found = await resolve(self.options.timeout_s or LOOKUP_TIMEOUT_S) or found
                 if found["error"] != "timeout":
                     break
         is_answered = found["error"] not in _UNANSWERED
         if is_answered and all(each.exchange.failed for each in queries):
-            queries = await self._query(found, LOSS_PROBES, self._timeout_s + found["duration_s"])
+            by_server = await self._query(found, LOSS_PROBES, self._timeout_s + found["duration_s"])
+            queries = [each for own in by_server for each in own]
         # With several servers or endpoints, show a query that had the resolver's result.
         alike = [each for each in queries if each.exchange.failed != is_answered]
         self.probes += alike[:1]
+        answering = min(len({each.exchange.endpoint for each in alike}), MAX_BALANCED)
+        if is_answered and not is_silent and answering > 1:
+            return await self._compare(found, resolve, MAX_LOOKUPS * (answering - 1))
         return found
 
-    async def _has_endpoints(self, servers: Sequence[str]) -> bool:
-        return bool(servers) and (await self._targets.endpoints(servers[0], DNS_PORT)).total > 0
+    async def _compare(
+        self,
+        first: LookupOutcome,
+        resolve: Callable[[float], Awaitable[LookupOutcome | None]],
+        count: int,
+    ) -> LookupOutcome:
+        """Repeat a lookup; return one that failed, if any, with the addresses of all."""
+        outcomes = [first]
+        for _ in range(count):
+            found = await resolve(self._timeout_s)
+            if found is None or found["error"] in _UNANSWERED:
+                break
+            outcomes.append(found)
+        failed = [each for each in outcomes if each["error"]]
+        self._fails(len(failed) / len(outcomes))
+        addresses = dict.fromkeys(ip for each in outcomes for ip in each["addresses"])
+        return {**(failed or outcomes)[0], "addresses": [*addresses]}
 
-    async def _query(self, found: LookupOutcome, count: int, timeout_s: float) -> list[Probed]:
-        versions = {*map(version_of, self._sender.client.addresses)}
+    async def _has_endpoints(self, servers: Sequence[str]) -> bool:
+        return bool(servers) and (await self.targets.endpoints(servers[0], DNS_PORT)).total > 0
+
+    async def _query(
+        self, found: LookupOutcome, count: int, timeout_s: float
+    ) -> list[list[Probed]]:
+        versions = {*map(version_of, self.sender.client.addresses)}
         usable = (each for each in found["servers"] if address_or_none(each) is not None)
-        servers = [each for each in usable if version_of(each) in versions]
-        if not servers:
-            return []
-        await self._sender.include((await self._targets.endpoints(servers[0], DNS_PORT)).nodes)
-        addresses = (servers * count)[:count]
-        return await self._sender.send(
-            "lookup", addresses, DNS_PORT, timeout_s, udp=True, question=found["question"]
+        servers = [(each, DNS_PORT) for each in usable if version_of(each) in versions]
+        behind = {each: await self.targets.endpoints(*each) for each in servers}
+        await self.sender.include(name for each in behind.values() for name in each.nodes)
+        send = partial(
+            self.sender.send, "lookup", timeout_s=timeout_s, udp=True, question=found["question"]
         )
+        first = await send(servers * math.ceil(count / len(servers))) if servers else ()
+        return await self._explore(first, {at: each.total for at, each in behind.items()}, send)
 
     # Connections
 
-    async def _connect(self, addresses: Sequence[str], wanted: Destination) -> Summary:
-        """Probe each address, until each of its endpoints has been chosen."""
-        behind = await asyncio.gather(*(self._targets.endpoints(a, wanted.port) for a in addresses))
-        await self._sender.include([*addresses, *(name for b in behind for name in b.nodes)])
-        total = max(len(addresses), *(each.total for each in behind))
+    async def _connect(self, servers: Sequence[Server], wanted: Destination) -> list[list[Probed]]:
+        """Probe each server, with all of its endpoints and the paths to them."""
+        client, udp = self.sender.client, wanted.protocol == "udp"
+        behind = await asyncio.gather(*(self.targets.endpoints(*each) for each in servers))
+        await self.sender.include(chain((ip for ip, _ in servers), *(b.nodes for b in behind)))
+        total = max(len(servers), *(each.total for each in behind))
+        send = partial(
+            self.sender.send,
+            "connect",
+            timeout_s=self._timeout_s,
+            udp=udp,
+            # A name server responds only to a query, and only a response tests the way back.
+            question=DNS_QUESTION if udp and wanted.port == DNS_PORT else "",
+            are_alike=total == 1,
+        )
+        many = [*servers] * math.ceil(LOSS_PROBES / len(servers))
         # Repeated SYNs never reach the application, but datagrams do.
-        count = LOSS_PROBES if wanted.protocol == "tcp" else len(addresses)
-        timeout_s, udp = self._timeout_s, wanted.protocol == "udp"
-        # A name server responds only to a query, and only a response tests the way back.
-        question = DNS_QUESTION if udp and wanted.port == DNS_PORT else ""
-
-        async def send(count: int) -> list[Probed]:
-            each = [*addresses] * math.ceil(count / len(addresses))
-            return await self._sender.send(
-                "connect",
-                each,
-                wanted.port,
-                timeout_s,
-                udp=udp,
-                question=question,
-                are_alike=total == 1,
-            )
-
-        probes = await send(count)
-        if timeout_s < self._patience_s and any(map(self._may_be_delayed, probes)):
-            timeout_s = self._patience_s
-            probes = await send(count)
+        first = many if wanted.protocol == "tcp" else servers
+        probes = await send(first)
+        if self._timeout_s < self._patience_s and any(map(self._may_be_delayed, probes)):
+            send = partial(send, timeout_s=self._patience_s)
+            probes = await send(first)
         if wanted.protocol != "tcp" and any(map(self._may_be_lossy, probes)):
-            probes += await send(LOSS_PROBES)
-        summary = summarize(probes)
-        is_balanced = any(each.exchange.endpoint != each.exchange.address for each in probes)
-        silent = [each for each in summary.probes if each.exchange.result == "timeout"]
-        is_partial = 0 < len(silent) < len(summary.probes)
-        if (is_balanced and len(summary.probes) < total) or is_partial:
-            # A random choice among n misses one of them with the probability n / e^(count / n).
-            limit = min(total, MAX_ENDPOINTS)
-            summary = summarize(probes + await send(math.ceil(limit * (math.log(limit) + 10))))
-        if is_balanced and len(summary.probes) < total:
+            probes += await send(many)
+        sought, direct = {}, []
+        for server, each in zip(servers, behind, strict=True):
+            sought[server] = 1 if each.has_affinity else min(each.total, MAX_ENDPOINTS)
+            if client.pod and each.servers and (each.has_affinity or each.total > MAX_BALANCED):
+                sought[server] = 1
+                direct += each.servers[:MAX_ENDPOINTS]
+        found = await self._explore(probes, sought, send)
+        tried = {each.exchange.endpoint for own in found for each in own}
+        is_balanced = bool(tried - {ip for ip, _ in servers})
+        # Session affinity ends, and the next endpoint can be any.
+        if is_balanced and (direct := [each for each in direct if each[0] not in tried]):
+            found += await self._explore(await send(direct), dict.fromkeys(direct, 1), send)
+        if is_balanced and (count := len(tried) + len(direct)) < total:
             why = (
-                f"trace sends enough probes for {MAX_ENDPOINTS}"
+                f"trace tries at most {MAX_ENDPOINTS}"
                 if total > MAX_ENDPOINTS
                 else "this client's probes were sent to no other"
             )
-            self.notes.append(f"{len(summary.probes)} of {total} endpoints were tried: {why}")
-        return summary
+            self.notes.append(f"{count} of {total} endpoints were tried: {why}")
+        self._links = {*links_of(e for own in found for e in own if not e.exchange.failed)}
+        return found
 
     def _may_be_delayed(self, probe: Probed) -> bool:
         steps = probe.exchange.steps
-        is_held = self._options.has_delay or any(step["event"] == "queue" for step in steps)
+        is_held = self.options.has_delay or any(step["event"] == "queue" for step in steps)
         return is_held and probe.exchange.result == "timeout" and not probe.has_ended
 
     def _may_be_lossy(self, probe: Probed) -> bool:
         is_lost = probe.exchange.result == "timeout" and probe.has_ended
         is_queued = any(step["event"] == "queue" for step in probe.exchange.steps)
-        return is_lost or is_queued or self._options.has_loss
+        return is_lost or is_queued or self.options.has_loss
+
+    async def _cover(
+        self, connects: Sequence[Exchange], use: Callable[[Exchange], Awaitable[list[Probed]]]
+    ) -> list[Probed]:
+        """Use connections until one fails, or they have met the same endpoints and next hops."""
+        untried, batch = {*self._links}, connects
+        found: list[list[Probed]] = []
+        for _ in range(MAX_CONNECTION_ROUNDS):
+            found += await asyncio.gather(*map(use, batch))
+            untried -= {*links_of(chain(*found))}
+            # A probe without steps shows no choice.
+            is_seen = any(each.exchange.steps or each.handshake for each in chain(*found))
+            if not untried or not is_seen or any(map(_has_failed, found)):
+                break
+            batch = [e for e in connects if (e.address, e.endpoint) in untried] or connects
+        if any(map(_has_failed, found)) and len(self._links) > 1:
+            sample = [*connects] * math.ceil(SHARE_CONNECTIONS / len(connects))
+            found += await asyncio.gather(*map(use, sample))
+        failing = [*filter(_has_failed, found)]
+        self._fails(len(failing) / len(found))
+        by_endpoint = {own[0].exchange.endpoint: own for own in (*found[::-1], *failing) if own}
+        return [each for own in by_endpoint.values() for each in own]
 
     # Full-size packets
 
-    async def _full_size(self, connects: Sequence[Probed]) -> None:
-        """Test both directions of the path to each endpoint."""
-        is_direct = len(connects) > 1 and bool(self._sender.client.pod)
-        for found in await asyncio.gather(
-            *(self._both_ways(each.exchange, is_direct) for each in connects[:MAX_ENDPOINTS])
-        ):
-            self.probes += found
-
-    async def _both_ways(self, connect: Exchange, is_direct: bool) -> list[Probed]:
-        sender = self._sender
+    async def _both_ways(self, connect: Exchange) -> list[Probed]:
+        """Test both directions of a connection to an endpoint."""
+        sender = self.sender
         timeout_s = self._timeout_s + 3 * (connect.round_trip_s or 0.0)
         address, port = connect.address, connect.port
-        if is_direct:
+        if sender.client.pod and self._balances(connect):
             address, port = connect.endpoint, connect.endpoint_port
         opening = await sender.plan(address, port, udp=False)
         plans = await sender.source.probe_hold(opening, timeout_s)
@@ -287,20 +377,23 @@ class Prober:
             for each in found
         ]
 
+    def _balances(self, connect: Exchange) -> bool:
+        return sum(address == connect.address for address, _ in self._links) > 1
+
     async def _one_way(self, node: str, plan: PlannedProbe, timeout_s: float) -> Probed | None:
         """Send a full-size segment, and smaller ones as path MTU discovery would."""
         mtu, result = 0, None
         for _ in range(MAX_MTU_STEPS):
 
             async def send(mtu: int = mtu, timeout_s: float = timeout_s) -> ProbeOutcome | None:
-                return await self._sender.nodes[node].probe_full_size(plan, mtu, timeout_s)
+                return await self.sender.nodes[node].probe_full_size(plan, mtu, timeout_s)
 
-            outcome, (steps,) = await self._sender.record([plan], timeout_s, send)
+            outcome, (steps,) = await self.sender.record([plan], timeout_s, send)
             if outcome is None:
                 return None
             result = probed("full-size", plan, outcome, steps)
             limits = [step["mtu"] for step in steps if step["mtu"]]
-            at_routers = (s for s in steps if s["mtu"] and s["node"] in self._sender.routers)
+            at_routers = (s for s in steps if s["mtu"] and s["node"] in self.sender.routers)
             self._mtus |= dict.fromkeys((step["node"], step["mtu"]) for step in at_routers)
             if outcome["ok"] and limits and arrival(steps) is None:
                 mtu = min(limits)
@@ -313,47 +406,42 @@ class Prober:
 
     # HTTP
 
-    async def _request(self, target: Target, connects: Sequence[Probed]) -> Destination:
+    async def _request(self, target: Target, connects: Sequence[Exchange]) -> Destination:
         """Request each URL; return the first that fails, otherwise the first one."""
         urls = target.requests or (target.destination,)
         if len(urls) > MAX_REQUESTS:
             self.notes.append(f"only {MAX_REQUESTS} of {len(urls)} paths were requested")
-        requests = [(url, connects[0]) for url in urls]
-        if len(connects) > 1:
-            # The Service chooses the endpoint of each request.
-            requests += [(urls[0], each) for each in connects] * 4
-        answers = []
-        for url, connect in requests[:MAX_REQUESTS]:
-            answers.append((url, await self._get(url, connect, is_alone=len(connects) == 1)))
-            if answers[-1][1].exchange.failed:
+        found = await self._cover(connects, partial(self._get, urls[0]))
+        url, answer = urls[0], next((each for each in found if each.exchange.failed), found[0])
+        for other in urls[1:MAX_REQUESTS]:
+            if answer.exchange.failed:
                 break
-        url, answer = answers[-1] if answers[-1][1].exchange.failed else answers[0]
+            (result,) = await self._get(other, replace(connects[0], port=other.port))
+            if result.exchange.failed:
+                url, answer = other, result
+                self._fails(1)
         self.probes.append(answer)
         return url
 
-    async def _get(self, url: Destination, connect: Probed, *, is_alone: bool) -> Probed:
-        host = join_host_port(url.host, url.port).removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
+    async def _get(self, url: Destination, connect: Exchange) -> list[Probed]:
+        sender = self.sender
+        host = join_host_port(url.host, url.port) if url.port else url.host
+        host = host.removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
         lines = f"GET {url.path} HTTP/1.1", f"Host: {host}", "User-Agent: podwire-trace"
-        outcome = await self._sender.source.probe_request(
-            self._sender.client.ip,
-            connect.exchange.address,
-            url.port,
+        opening = await sender.plan(connect.address, connect.port, udp=False)
+        # It matches the client's first segment with data, and all that the server sends in return.
+        data: PlannedProbe = {**opening, "number": opening["number"] + 2, "ident": 1}
+        request = partial(
+            sender.source.probe_request,
+            opening,
             "\r\n".join((*lines, "Accept: */*", "Connection: close", "", "")).encode(),
             server_name=url.host if url.scheme == "https" else "",
-            insecure=self._options.insecure,
+            insecure=self.options.insecure,
             timeout_s=self._patience_s,
         )
-        tls_reason, verify_message = earlier_releases.tls_failure(outcome)
-        exchange = replace(
-            connect.exchange,
-            tls_reason=tls_reason,
-            verify_message=verify_message,
-            purpose="request",
-            result=cast("Result", outcome["result"]),
-            text=outcome["text"],
-            steps=(),
-            endpoint=connect.exchange.endpoint if is_alone else "",
-            round_trip_s=None,
-            http_status=outcome["status"],
-        )
-        return Probed(connect.probe, exchange, answered=outcome["result"] != "timeout")
+        outcome, steps = await sender.record([opening, data], self._patience_s, request)
+        return [requested(opening, outcome, *steps)]
+
+
+def _has_failed(probes: Sequence[Probed]) -> bool:
+    return any(each.exchange.failed for each in probes)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 from itertools import chain
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
@@ -12,12 +13,8 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.causal_order import Offset, in_causal_order, unreceived
-from podwire.emulator.diagnosis.core.exchanges import (
-    RETRANSMITTED_S,
-    is_dropped,
-    probed,
-    with_directions,
-)
+from podwire.emulator.diagnosis.core.choices import RETRANSMITTED_S
+from podwire.emulator.diagnosis.core.exchanges import is_dropped, probed, with_directions
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.addr import format_ip, format_mac
@@ -83,6 +80,12 @@ class Sender:
         """The client's machine."""
         return self.nodes[self.client.node]
 
+    def of_client(self, client: Client) -> Self:
+        """Return a sender that shares these connections; they must include the client's machine."""
+        other = copy.copy(self)
+        other.client = client
+        return other
+
     async def include(self, names: Iterable[str]) -> bool:
         """Record steps on these machines too, given by name or address; True if one is new."""
         wanted = {each for name in names for each in (name, self._owners.get(name, name))}
@@ -113,22 +116,21 @@ class Sender:
     async def send(
         self,
         purpose: Purpose,
-        addresses: Sequence[str],
-        port: int,
+        servers: Sequence[tuple[str, int]],
         timeout_s: float,
         *,
         udp: bool = False,
         question: str = "",
         are_alike: bool = False,
     ) -> list[Probed]:
-        """Send a probe to each of the addresses, in which one can be repeated.
+        """Send a probe to each address and port, of which one can be repeated.
 
-        Probes that ``are_alike`` share the steps of the first one, unless their results differ.
+        Probes that ``are_alike`` share the steps of the first one, unless results or paths differ.
         """
         while True:
-            plans = await asyncio.gather(*(self.plan(ip, port, udp, question) for ip in addresses))
+            plans = await asyncio.gather(*(self.plan(*each, udp, question) for each in servers))
             sending = lambda: self.source.probe_all(plans, timeout_s)  # noqa: B023, E731
-            is_shared = are_alike and not udp
+            is_shared = are_alike and not udp and not self.routers
             traced = plans[:1] if is_shared else plans
             outcomes, steps = await self.record(traced, timeout_s, sending)
             if is_shared:
@@ -137,7 +139,7 @@ class Sender:
                 # ICMP errors are rate-limited, so after one, a missing answer is no difference.
                 has_icmp = any(step["header"]["protocol"] == "icmp" for step in steps[0])
                 results = {(each["ok"], has_icmp or each["answered"]) for each in outcomes}
-                if not is_even or len(results) > 1:
+                if not is_even or len(results) > 1 or any(s.get("next_hops") for s in steps[0]):
                     are_alike = False
                     continue
                 steps *= len(plans)

@@ -29,6 +29,7 @@ from podwire.emulator.kube.client.resource import (
 )
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
+from podwire.emulator.userland.ingress.core.rules import upstream_name
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -54,19 +55,26 @@ class Target(NamedTuple):
     """A destination and the addresses that the API has for it.
 
     ``name`` is what a pod would look up, or "".  ``requests`` are the URLs of an Ingress.
+    ``servers`` replace the addresses if these have ports of their own.
     """
 
     destination: Destination
     addresses: tuple[str, ...] = ()
     name: str = ""
     requests: tuple[Destination, ...] = ()
+    servers: tuple[tuple[str, int], ...] = ()
 
 
 class Endpoints(NamedTuple):
-    """The number of pods among which an address's Service chooses, and their nodes."""
+    """The number of pods among which an address's Service chooses, and their nodes.
+
+    ``servers`` are their addresses and ports, if every client in the cluster can be sent to each.
+    """
 
     total: int = 0
     nodes: frozenset[str] = frozenset()
+    servers: tuple[tuple[str, int], ...] = ()
+    has_affinity: bool = False
 
 
 class Targets:
@@ -79,6 +87,10 @@ class Targets:
         self._api, self._status, self._namespace = api, status, namespace
         self._is_chosen = bool(version)
         self.version = version or versions_of(status)[0]
+
+    def of_version(self, version: int) -> Targets:
+        """Return the same names with the addresses of another IP version."""
+        return Targets(self._api, self._status, self._namespace, version)
 
     def machine(self, name: str) -> str:
         """Return the machine of a Node, which Kubernetes may call by its address."""
@@ -282,18 +294,14 @@ class Targets:
                 for each in machines_of(self._status)
             )
             for service in (await self._api.list(SERVICES)).items:
-                spec, meta = service["spec"], service["metadata"]
+                spec = service["spec"]
                 own = *_cluster_ips(spec), *(spec.get("externalIPs") or ())
                 is_own = address in (*own, *_balancer_addresses(service))
-                if any(
-                    (is_own and each["port"] == port) or (is_node and each.get("nodePort") == port)
-                    for each in spec.get("ports") or ()
-                ):
-                    ready = await self._ready(meta["name"], meta["namespace"], version_of(address))
-                    nodes = {self.machine(each.get("nodeName") or "") for each in ready}
-                    return Endpoints(
-                        len({each["addresses"][0] for each in ready}), frozenset(nodes)
-                    )
+                for each in spec.get("ports") or ():
+                    if (is_own and each["port"] == port) or (
+                        is_node and each.get("nodePort") == port
+                    ):
+                        return await self._behind(service, each, address)
             # The API selects only by the primary address.
             selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
             listed = await self._api.list(PODS, field_selector=selector)
@@ -301,6 +309,35 @@ class Targets:
             nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods}
             return Endpoints(0, frozenset(nodes))
         return Endpoints()
+
+    async def _behind(self, service: Object, port: Object, address: str) -> Endpoints:
+        spec, meta = service["spec"], service["metadata"]
+        ready = await self._ready(meta["name"], meta["namespace"], version_of(address))
+        servers = {
+            (each["addresses"][0], own["port"]): None
+            for each in ready
+            for own in each["ports"]
+            if own.get("port") and (own.get("name") or "") == port.get("name", "")
+        }
+        is_local = spec.get("internalTrafficPolicy") == "Local" or any("hints" in e for e in ready)
+        return Endpoints(
+            len({each["addresses"][0] for each in ready}),
+            frozenset(self.machine(each.get("nodeName") or "") for each in ready),
+            (*servers,) if address in _cluster_ips(spec) and not is_local else (),
+            spec.get("sessionAffinity") == "ClientIP",
+        )
+
+    async def service_of(self, upstream: str) -> tuple[str, str]:
+        """Return the name and namespace of the Service for an Ingress controller's upstream."""
+        with contextlib.suppress(PodwireError, OSError):
+            for service in (await self._api.list(SERVICES)).items:
+                name, namespace = service["metadata"]["name"], service["metadata"]["namespace"]
+                ports = (
+                    e.get(key) for e in items(service, "spec", "ports") for key in ("name", "port")
+                )
+                if any(upstream == upstream_name(namespace, name, each) for each in ports):
+                    return name, namespace
+        return upstream, ""
 
     async def has_dns(self) -> bool:
         """Whether cluster DNS is installed, even if only in part."""
@@ -325,7 +362,7 @@ class Targets:
         selector = f"kubernetes.io/service-name={service}"
         slices = await self._api.list(ENDPOINTSLICES, namespace, label_selector=selector)
         return [
-            each
+            {**each, "ports": piece.get("ports") or ()}
             for piece in slices.items
             if piece.get("addressType") == f"IPv{version}"
             for each in piece.get("endpoints") or ()

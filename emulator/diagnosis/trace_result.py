@@ -41,9 +41,14 @@ class Traced:
     @property
     def delivered(self) -> bool:
         """Whether the client would succeed."""
-        lookup, exchanges = self.attempt.lookup, self.attempt.exchanges
+        lookup, exchanges = self.attempt.lookup, (self.attempt.backend or self.attempt).exchanges
         is_tried = any(each.purpose == "connect" for each in exchanges)
         return is_tried and not (lookup and lookup.error) and not any(e.failed for e in exchanges)
+
+    @property
+    def failure_share(self) -> float:
+        """The estimated fraction of the client's attempts that fail."""
+        return 0.0 if self.delivered else round(self.attempt.share, 3) or 1.0
 
     @property
     def cause(self) -> str:
@@ -66,8 +71,7 @@ class Traced:
     def steps(self) -> Sequence[Step]:
         """The steps of that probe, oldest first; for an HTTP request, those of its connection."""
         shown = self._shown
-        same = (each for each in self.probes if shown and each.probe is shown.probe)
-        return next((each.exchange.steps for each in same), ())
+        return (shown.exchange.steps or shown.handshake) if shown else ()
 
     @property
     def path(self) -> list[Stage]:
@@ -135,6 +139,7 @@ class Traced:
             "exchanges": exchanges,
             "sent": attempt.sent,
             "lost": attempt.lost,
+            "failure_share": self.failure_share,
             "notes": list(self.notes),
             "cause": self.cause,
             "remedy": self.remedy,

@@ -10,10 +10,12 @@ from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
+from podwire.emulator.diagnosis.backends import with_backend
 from podwire.emulator.diagnosis.core import reasons, symptoms
 from podwire.emulator.diagnosis.core.attempt import Attempt
 from podwire.emulator.diagnosis.core.causes import explain
 from podwire.emulator.diagnosis.core.explainers.service_failures import judged
+from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import external_addresses
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
@@ -34,7 +36,7 @@ from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Container, Iterator, Sequence
+    from collections.abc import AsyncIterator, Container, Iterator, Mapping, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.evidence import Evidence
@@ -89,21 +91,31 @@ async def trace(
             f"FROM: {client.label} has no IPv{targets.version} address; "
             "a cluster with '--ip-family dual' has both families"
         )
-    attempt, notes, reached = Attempt(client, wanted.destination), [], {client.node}
+    attempt, reached = Attempt(client, wanted.destination), {client.node}
     probes: Sequence[Probed] = ()
+    notes: list[str] = []
     if client.ip:
+        options = _options(injector, status, timeout_s, insecure)
         async with Sender(status, transport, client) as sender:
-            prober = Prober(sender, targets, _options(injector, status, timeout_s, insecure))
-            attempt, probes, notes = await prober.attempt(wanted), prober.probes, prober.notes
+            found = await _probe(Prober(sender, targets, options), wanted)
+            versions = found.attempt.lookup.versions if found.attempt.lookup else ()
+            for other in () if version else {*versions} - {targets.version}:
+                if (own := client.of_version(other)).ip:
+                    names = targets.of_version(other)
+                    prober = Prober(sender.of_client(own), names, options)
+                    second = await _probe(prober, await names.target(target, udp=udp))
+                    found = _preferred({targets.version: found, other: second}, versions)
+        attempt, probes, notes = found.attempt, found.probes, [*found.notes]
         reached = {*sender.nodes, *sender.silent}
     if client.ip and Traced(attempt, probes, {}, None).delivered:
         evidence = await gather(api, _with_only(status, reached), transport)
     else:
         evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
     attempt = await with_dns_reviews(attempt, evidence, status, transport)
-    evidence = await with_reasons(
-        evidence.of_version(targets.version), [attempt], status, transport
-    )
+    # The failure of an Ingress controller's own attempt is the cause of its client's.
+    used = (attempt.backend or attempt).client.ip
+    evidence = evidence.of_version(version_of(used) if used else targets.version)
+    evidence = await with_reasons(evidence, [attempt.backend or attempt], status, transport)
     if not Traced(attempt, probes, {}, None).delivered:
         _check_brackets(target, evidence)
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
@@ -112,8 +124,8 @@ async def trace(
     pods = evidence.pod_names
     finding = (
         _without_address(attempt, evidence)
-        or explain(attempt, evidence)
-        or symptoms.describe(attempt, pods)
+        or explain(attempt.backend or attempt, evidence)
+        or symptoms.describe(attempt.backend or attempt, pods)
     )
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
         await _check_that_it_exists(targets, wanted, attempt, finding)
@@ -124,6 +136,22 @@ async def trace(
     notes += (each.cause for each in check_addon_policies(evidence))
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
     return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
+
+
+async def _probe(prober: Prober, wanted: Target) -> Traced:
+    attempt = await with_backend(prober, wanted, await prober.attempt(wanted))
+    return Traced(attempt, prober.probes, {}, None, notes=prober.notes)
+
+
+def _preferred(results: Mapping[int, Traced], versions: Sequence[int]) -> Traced:
+    """Return the result of the IP version that the client tries first."""
+    first = results[versions[0]]
+    notes = (
+        f"the client prefers IPv{versions[0]}; over IPv{each}: {results[each].outcome}"
+        for each in versions[1:]
+        if results[each].delivered != first.delivered
+    )
+    return replace(first, notes=[*first.notes, *notes])
 
 
 async def _evidence_of_failure(

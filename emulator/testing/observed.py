@@ -45,6 +45,7 @@ class Trace:
     also returns, is the output of ``podwire trace``.  ``cause`` names the root cause of a failure
     or a degradation, and ``remedy`` how to repair it; both are ``""`` if the target is healthy.
     ``path`` has the stages of the short path, as in ``podwire trace -o json``.
+    ``failure_share`` estimates the fraction of the client's attempts that fail, from 0 to 1.
     """
 
     delivered: bool
@@ -55,6 +56,7 @@ class Trace:
     cause: str = ""
     remedy: str = ""
     path: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    failure_share: float = 0.0
 
     def __str__(self) -> str:
         return self.text
@@ -80,6 +82,7 @@ class Trace:
             traced.cause,
             traced.remedy,
             tuple(traced.path),
+            traced.failure_share,
         )
 
 

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final
 import dns.rcode
 
 from podwire.emulator.base.http_head import split_message
+from podwire.emulator.host.control.node_messages import Backends
+from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.userland.dns.core.lookup import LookupFailedError, addresses, candidates
 from podwire.emulator.userland.dns.core.rdata import CNAME
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
@@ -19,7 +21,10 @@ from podwire.emulator.userland.dns.exchange import StubClient
 from podwire.emulator.userland.dns.queries import query
 
 if TYPE_CHECKING:
-    from podwire.emulator.host.control.node_messages import LookupOutcome, RequestOutcome
+    from collections.abc import Sequence
+
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.emulator.host.control.node_messages import LookupOutcome, RequestOutcome, Url
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.dns.core.message import Reply
     from podwire.emulator.userland.dns.resolver import Resolver
@@ -29,6 +34,7 @@ MAX_BODY_BYTES: Final = 256 * 1024
 BODY_TIMEOUT_S: Final = 0.5
 # A longer Content-Length exceeds every body that is read.
 MAX_LENGTH_DIGITS: Final = 18
+_CONTROLLER: Final = "nginx-ingress-controller"
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
 
 
@@ -52,6 +58,7 @@ async def look_up(
         "question": candidates(name, config, resolver.libc)[0],
         "duration_s": 0.0,
     }
+    outcome["versions"] = _versions(resolver, from_hosts(resolver, name, 0))
     if outcome["addresses"]:
         return outcome
     outcome["source"], outcome["error"] = "dns", "NXDOMAIN" if config.nameservers else "unreachable"
@@ -78,12 +85,18 @@ async def look_up(
         found = [each for each in done.value.addresses if (":" in each) == (version == 6)]
         outcome["addresses"], outcome["error"] = found, "" if found else "NODATA"
         outcome["question"] = f"{done.value.name}."
+        outcome["versions"] = outcome["versions"] or _versions(resolver, done.value.addresses)
     except TimeoutError:
         outcome["error"] = "timeout"
     except LookupFailedError:
         pass  # the replies have the reason
     outcome["duration_s"] = clock() - began
     return outcome
+
+
+def _versions(resolver: Resolver, found: Sequence[str]) -> list[int]:
+    ordered = resolver.network.sort_addresses(found, resolver.libc)
+    return [*dict.fromkeys(6 if ":" in each else 4 for each in ordered)]
 
 
 def _note(outcome: LookupOutcome, reply: Reply) -> None:
@@ -144,6 +157,22 @@ async def request(
     if is_reset and status < 500:
         return _failure("http-error", f"{text}, but the connection is reset during the transfer")
     return {"result": "http-error" if status >= 500 else "ok", "text": text, "status": status}
+
+
+def controller_backends(
+    kubelet: Kubelet, server: tuple[str, int], urls: Sequence[Url]
+) -> Backends | None:
+    """Return the backends of the Ingress controller that listens at ``server``, or None."""
+    for worker in kubelet.workers.values():
+        own = pod_ips(worker.pod.obj)
+        for container in worker.containers.values() if server[0] in own else ():
+            if any(word.endswith(_CONTROLLER) for word in container.argv):
+                from podwire.emulator.userland.ingress.backends import backends
+
+                if found := backends(container.files, server, urls):
+                    namespace, pod = worker.pod.namespace, worker.pod.name
+                    return Backends(namespace=namespace, pod=pod, addresses=[*own], backends=found)
+    return None
 
 
 async def _is_reset(reader: asyncio.StreamReader, status_line: bytes) -> bool:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.services import Services
     from podwire.emulator.host.control.node_messages import (
+        Backends,
         LookupOutcome,
         PlannedProbe,
         ProbeOutcome,
@@ -66,6 +67,7 @@ class Tracer:
             NodeMethod.TRACE_COLLECT_ALL: self.trace_collect_all,
             NodeMethod.PROBE_LOOKUP: self.probe_lookup,
             NodeMethod.PROBE_REQUEST: self.probe_request,
+            NodeMethod.PROBE_BACKENDS: self.probe_backends,
             NodeMethod.PROBE_HOLD: self.probe_hold,
             NodeMethod.PROBE_FULL_SIZE: self.probe_full_size,
             NodeMethod.PROBE_RELEASE: self.probe_release,
@@ -204,14 +206,24 @@ class Tracer:
         from podwire.agents.node.control.client_probes import request
 
         ns = probes.namespace_of(self._kernel, parse_address(call.param("src", str)))
+        network = StackNetwork(ns)
+        network.iss = call.param("number", int, None)
         return await request(
-            StackNetwork(ns),
+            network,
             (call.param("dst", str), call.param("port", int)),
             call.param("head", bytes),
             call.param("server_name", str),
             insecure=call.param("insecure", bool),
             timeout_s=call.param("timeout_s", float),
         )
+
+    async def probe_backends(self, call: Call) -> Backends | None:
+        """Serve ``NodeClient.probe_backends``."""
+        from podwire.agents.node.control.client_probes import controller_backends
+
+        server = call.param("address", str), call.param("port", int)
+        kubelet = self._services.kubelet
+        return controller_backends(kubelet, server, call.param("urls", list)) if kubelet else None
 
     async def probe_hold(self, call: Call) -> list[PlannedProbe]:
         """Serve ``NodeClient.probe_hold``."""

@@ -108,6 +108,8 @@ class Lookup:
     question: str = ""
     replica: str = ""
     by: str = ""
+    # The IP versions in which the name has addresses, the one that the client prefers first.
+    versions: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,3 +135,7 @@ class Attempt:
     nics: frozenset[str] = frozenset([NIC])
     # What each DNS pod would answer to the lookup.
     dns_reviews: Mapping[str, DnsReview] = field(default_factory=dict)
+    # Of the client's tries, the fraction that fails although it retransmits.
+    share: float = 0.0
+    # The failed attempt of an Ingress controller to reach its backend for this client.
+    backend: Attempt | None = None

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.attempt import Exchange
@@ -12,10 +11,12 @@ if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Protocol, Purpose, Result
-    from podwire.emulator.host.control.node_messages import PlannedProbe, ProbeOutcome, Step
-
-# A reply that is this much later than the fastest one answers a retransmission.
-RETRANSMITTED_S: Final = 0.9
+    from podwire.emulator.host.control.node_messages import (
+        PlannedProbe,
+        ProbeOutcome,
+        RequestOutcome,
+        Step,
+    )
 
 
 class Probed(NamedTuple):
@@ -27,6 +28,8 @@ class Probed(NamedTuple):
     answered: bool
     # Whether a packet was sent to a next hop that does not run, and so left no drop.
     is_stranded: bool = False
+    # Of an HTTP request: the steps that opened its connection.
+    handshake: Sequence[Step] = ()
 
     @property
     def has_ended(self) -> bool:
@@ -34,24 +37,16 @@ class Probed(NamedTuple):
         return self.is_stranded or is_dropped(self.exchange.steps)
 
 
-class Summary(NamedTuple):
-    """One probe for each endpoint, and how many were sent to the working ones and lost."""
-
-    probes: list[Probed]
-    sent: int
-    lost: list[Probed]
-
-
 def is_dropped(steps: Sequence[Step]) -> bool:
     """Whether the probe or its reply was dropped; a flooded frame's other copies do not count."""
     return any(step["event"] == "drop" and step["reason"] != "not_for_us" for step in steps)
 
 
-def arrival(steps: Sequence[Step]) -> Step | None:
-    """Return the step in which the probe reached a socket."""
+def arrival(steps: Sequence[Step], direction: str = "request") -> Step | None:
+    """Return the step in which the probe, or its reply, reached a socket."""
     for step in steps:
         is_tunnelled = step["outer"] is not None
-        if step["event"] == "deliver" and step["direction"] == "request" and not is_tunnelled:
+        if step["event"] == "deliver" and step["direction"] == direction and not is_tunnelled:
             return step
     return None
 
@@ -73,18 +68,23 @@ def with_directions(steps: Sequence[Step], routers: Container[str]) -> list[Step
     return [{**step, "direction": "reply"} if is_reply(step) else step for step in steps]
 
 
-def probed(
-    purpose: Purpose, probe: PlannedProbe, outcome: ProbeOutcome, steps: Sequence[Step]
-) -> Probed:
-    """Describe one probe."""
+def _endpoint(probe: PlannedProbe, steps: Sequence[Step]) -> tuple[str, int]:
+    """Return the address and port that a probe had after all translation."""
     endpoint = probe["dst"], probe["port"]
     for step in steps:
         if step["direction"] != "request":
             break
         if step["header"]["protocol"] == probe["kind"]:
             endpoint = step["header"]["dst"], step["header"]["dport"] if probe["port"] else 0
+    return endpoint
+
+
+def probed(
+    purpose: Purpose, probe: PlannedProbe, outcome: ProbeOutcome, steps: Sequence[Step]
+) -> Probed:
+    """Describe one probe."""
     result, text = result_of(outcome), outcome["text"]
-    if result == "no-reply" and purpose == "lookup":
+    if result == "no-reply" and probe["ident"]:  # marks a DNS query
         result, text = "timeout", "no response to the DNS query"
     elif result == "no-reply" and arrival(steps) is None:
         result, text = "timeout", "the datagram did not arrive"
@@ -98,7 +98,7 @@ def probed(
         result,
         text,
         tuple(steps),
-        *endpoint,
+        *_endpoint(probe, steps),
         round_trip_s=outcome.get("round_trip_s"),
     )
     return Probed(probe, exchange, outcome["answered"])
@@ -114,40 +114,39 @@ def result_of(outcome: ProbeOutcome) -> Result:
     return "not-sent" if failure == "not-sent" else "timeout"
 
 
-def summarize(probes: Sequence[Probed]) -> Summary:
-    """Reduce repeated probes; an endpoint works if it has answered, and has never refused."""
-    by_endpoint: dict[tuple[str, str], list[Probed]] = {}
-    for each in probes:
-        by_endpoint.setdefault((each.exchange.address, each.exchange.endpoint), []).append(each)
-    chosen: list[Probed] = []
-    lost: list[Probed] = []
-    sent = 0
-    for (address, endpoint), group in by_endpoint.items():
-        passed = [each for each in group if not each.exchange.failed]
-        rejected = [each for each in group if each.exchange.failed and each.answered]
-        if passed and not rejected:
-            fastest = min(
-                filter(None, (each.exchange.round_trip_s for each in passed)), default=0.0
-            )
-            late = [each for each in group if _is_lost(each, fastest)]
-            first = next(each for each in passed if not _is_lost(each, fastest))
-            # The first probe also waits for ARP.
-            time = None if first.exchange.round_trip_s is None else fastest
-            chosen.append(first._replace(exchange=replace(first.exchange, round_trip_s=time)))
-            sent, lost = sent + len(group), lost + late
-        elif not rejected and address == endpoint and _works(probes, address):
-            # They were lost before another machine chose their endpoint.
-            sent, lost = sent + len(group), lost + group
-        else:
-            chosen.append((rejected or group)[0])
-    return Summary(chosen, sent, lost)
+def requested(
+    probe: PlannedProbe, outcome: RequestOutcome, handshake: Sequence[Step], later: Sequence[Step]
+) -> Probed:
+    """Describe an HTTP request; its exchange has steps only if a lost packet made it fail."""
+    tls_reason, verify_message = earlier_releases.tls_failure(outcome)
+    # A node of an earlier release does not let the connection be recorded.
+    is_open = not handshake or arrival(handshake, "reply") is not None
+    is_silent = outcome["result"] != "ok" and not outcome["status"] and not tls_reason
+    lost = _undelivered(later) if is_open else handshake
+    exchange = Exchange(
+        "request" if is_open else "connect",
+        "tcp",
+        probe["dst"],
+        probe["port"],
+        cast("Result", outcome["result"]),
+        outcome["text"],
+        tuple(lost) if is_silent else (),
+        *_endpoint(probe, handshake),
+        http_status=outcome["status"],
+        tls_reason=tls_reason,
+        verify_message=verify_message,
+    )
+    return Probed(probe, exchange, outcome["result"] != "timeout", handshake=handshake)
 
 
-def _works(probes: Sequence[Probed], address: str) -> bool:
-    return any(each.exchange.address == address and not each.exchange.failed for each in probes)
+def _undelivered(steps: Sequence[Step]) -> list[Step]:
+    """Return the steps of a connection's first segment of which no transmission arrived."""
 
+    def segment(step: Step) -> tuple[str, int]:
+        return step["direction"], step["header"]["length"]
 
-def _is_lost(probe: Probed, fastest_s: float) -> bool:
-    exchange = probe.exchange
-    is_late = (exchange.round_trip_s or 0.0) > fastest_s + RETRANSMITTED_S
-    return (exchange.failed or is_late) and probe.has_ended
+    arrived = {segment(each) for each in steps if each["event"] == "deliver" and not each["outer"]}
+    for step in steps:
+        if is_dropped([step]) and step["direction"] != "error" and segment(step) not in arrived:
+            return [e for e in steps if segment(e) == segment(step) or e["direction"] == "error"]
+    return []

@@ -50,7 +50,7 @@ class Stage(TypedDict):
     """One stage of a probe's way."""
 
     # lookup, send, service, route, policy, filter, masquerade, tunnel, wire, router, delivery,
-    # reply, error (an ICMP error), full-size or request.
+    # reply, error (an ICMP error), full-size, request or proxy.
     kind: str
     summary: str
     # "request", "reply" or "error".
@@ -93,6 +93,10 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
     if not probes:
         return stages
     shown = next((each for each in probes if each.failed), probes[0])
+    if leg := attempt.backend:
+        proxy = _at_client(leg, "proxy", f"passes it to Service {leg.destination.name}", (), False)
+        stages += _Builder(probes[0], pods, attempt).stages()
+        return [*stages, proxy, *short_path(leg, pods)]
     if shown.purpose == "connect" or journey_of(shown).end is not None:
         return stages + _Builder(shown, pods, attempt).stages()
     stages += _Builder(probes[0], pods, attempt).stages()

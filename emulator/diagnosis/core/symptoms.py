@@ -24,7 +24,7 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
     failed = next((each for each in attempt.exchanges if each.failed), None)
     slowest = max((each.round_trip_s or 0.0 for each in attempt.exchanges), default=0.0)
     lookup = attempt.lookup
-    if failed is not None and failed.purpose == "request":
+    if failed is not None and failed.purpose == "request" and not failed.steps:
         return _finding(attempt, *_of_request(attempt, failed))
     if lookup is not None and lookup.error:
         symptom = f"the lookup of {lookup.name} fails ({lookup.error})"

@@ -37,7 +37,7 @@ def render(
     """
     blocks = [[heading(attempt)]]
     if verbose:
-        for each in attempt.exchanges:
+        for each in attempt.exchanges + (attempt.backend.exchanges if attempt.backend else ()):
             to = join_host_port(each.address, each.port) if each.port else each.address
             title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
             steps = trace_text.render(each.steps, pods)
@@ -81,16 +81,22 @@ def _place(stage: Stage) -> str:
 
 
 def measurements(attempt: Attempt) -> str:
-    """Return the latency, the endpoints and the loss in parentheses, or ""."""
-    connects = [each for each in attempt.exchanges if each.purpose == "connect"]
+    """Return the latency, the endpoints, the failures and the loss in parentheses, or ""."""
+    connects = [
+        each for each in (attempt.backend or attempt).exchanges if each.purpose == "connect"
+    ]
     times = [each.round_trip_s for each in connects if each.round_trip_s is not None]
-    tried = {each.endpoint for each in connects if each.endpoint}
-    failed = {each.endpoint for each in connects if each.endpoint and each.failed}
+    # A probe can be lost before the Service has chosen its endpoint.
+    balanced = {each.address for each in connects if each.endpoint != each.address}
+    tried = {each.endpoint for each in connects if each.endpoint} - balanced
+    working = {each.endpoint for each in connects if not each.failed} & tried
     parts = [f"round trip {duration(max(times))}"] if times else []
     if len(tried) > 1:
-        parts.append(f"{len(tried - failed)} of {len(tried)} endpoints respond")
-    elif tried - failed - {each.address for each in connects}:
+        parts.append(f"{len(working)} of {len(tried)} endpoints respond")
+    elif working and balanced:
         parts.append("1 endpoint")
+    if 0 < attempt.share < 1:
+        parts.append(f"about {attempt.share * 100:.2g} % of attempts fail")
     if 0 < attempt.lost < attempt.sent:
         parts.append(f"{attempt.lost} of {attempt.sent} probes lost")
     return f" ({', '.join(parts)})" if parts else ""

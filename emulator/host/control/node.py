@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_messages import (
+        Backends,
         CaptureChunk,
         ContainerReport,
         ExecInput,
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
         Step,
         TcpEnd,
         TcpEnds,
+        Url,
     )
     from podwire.emulator.host.control.node_state import (
         Conversation,
@@ -230,27 +232,39 @@ class NodeClient(TypedClient):
 
     async def probe_request(
         self,
-        src: str,
-        dst: str,
-        port: int,
+        probe: PlannedProbe,
         head: bytes,
         *,
         server_name: str,
         insecure: bool,
         timeout_s: float,
     ) -> RequestOutcome:
-        """Send an HTTP request, over TLS unless ``server_name`` is ""."""
+        """Send an HTTP request on a probe's connection, over TLS unless ``server_name`` is ""."""
         outcome = await self._call_recent(
             NodeMethod.PROBE_REQUEST,
-            src=src,
-            dst=dst,
-            port=port,
+            src=probe["src"],
+            dst=probe["dst"],
+            port=probe["port"],
+            number=probe["number"],
             head=head,
             server_name=server_name,
             insecure=insecure,
             timeout_s=float(timeout_s),
         )
         return cast("RequestOutcome", outcome)
+
+    async def probe_backends(self, address: str, port: int, urls: list[Url]) -> Backends | None:
+        """Ask the Ingress controller at an address where it would send requests.
+
+        Returns None if there is none, or if the node runs an earlier release.
+        """
+        try:
+            found = await self._call_recent(
+                NodeMethod.PROBE_BACKENDS, address=address, port=port, urls=urls
+            )
+        except OutdatedNodeError:
+            return None
+        return cast("Backends | None", found)
 
     async def probe_hold(self, probe: PlannedProbe, timeout_s: float) -> list[PlannedProbe]:
         """Open a probe's connection until ``probe_release``.

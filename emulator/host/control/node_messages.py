@@ -163,6 +163,8 @@ class LookupOutcome(TypedDict):
     search: list[str]
     question: str
     duration_s: float
+    # The IP versions in which the name has addresses, in the order in which programs try them.
+    versions: NotRequired[list[int]]
 
 
 class RequestOutcome(TypedDict):
@@ -174,6 +176,29 @@ class RequestOutcome(TypedDict):
     # Only of a failed handshake: OpenSSL's reason code, and why it distrusts the certificate.
     tls_reason: NotRequired[str]
     verify_message: NotRequired[str]
+
+
+# A scheme, a host and a path.
+Url = tuple[str, str, str]
+
+
+class Backend(TypedDict):
+    """The servers among which an Ingress controller chooses, and what it requests of them."""
+
+    upstream: str
+    servers: list[tuple[str, int]]
+    url: Url
+    # How long it waits for a connection before it tries the next server.
+    connect_s: float
+
+
+class Backends(TypedDict):
+    """The pod of an Ingress controller, and its backend for each URL that has one."""
+
+    namespace: str
+    pod: str
+    addresses: list[str]
+    backends: list[Backend | None]
 
 
 class Step(TypedDict):

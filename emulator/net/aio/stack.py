@@ -150,6 +150,8 @@ class StackNetwork(AsyncioNetwork):
         self._pumps = Pumps(self._loop, self._table)
         self.hosts = {"localhost": ["127.0.0.1", "::1"], **(hosts or {})}
         self.resolver = resolver
+        # The first sequence number of its connections, by which a trace recognizes its own.
+        self.iss: int | None = None
 
     def with_resolver(self, make: Callable[[StackNetwork], Resolver]) -> StackNetwork:
         """The same sockets with another resolver, which asks over them."""
@@ -263,7 +265,7 @@ class StackNetwork(AsyncioNetwork):
         local: Endpoint,
         device: str,
     ) -> tuple[StackTransport, asyncio.BaseProtocol]:
-        connection = self._table.tcp_connect(remote, local, device=device)
+        connection = self._table.tcp_connect(remote, local, iss=self.iss, device=device)
         changed = self._loop.create_future()
 
         def notify() -> None:

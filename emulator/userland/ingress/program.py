@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 CONTROLLER: Final = "k8s.io/ingress-nginx"
+NGINX_VERSION: Final = "1.27.1"
 FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"
 # The Service and the ConfigMap of the cluster's built-in controller.
 BUILT_IN: Final = f"ingress-nginx/{CONFIG_MAP}"
@@ -308,4 +309,4 @@ async def run_controller(ctx: ContainerContext, version: str) -> int:
         ctx.print(str(error))
         return 1
     async with client:
-        return await IngressController(ctx, client, "1.27.1").run()
+        return await IngressController(ctx, client, NGINX_VERSION).run()

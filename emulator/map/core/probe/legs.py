@@ -83,9 +83,11 @@ def path_of(traced: Traced) -> ProbePath:
     for name, node in evidence.nodes.items():
         devices = node["namespaces"][0]["devices"]
         veths |= {(name, each["name"]) for each in devices if each["kind"] == "veth"}
-    start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
     legs = []
     for stage in traced.path:
+        if stage["kind"] == "proxy" and traced.attempt.backend:
+            client = traced.attempt.backend.client
+        start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
         is_at_client = stage["before"] is None
         stops = [start] if is_at_client else [*_stops(stage, pods, veths)] or [Stop(stage["node"])]
         if stage["kind"] == "send":

@@ -204,7 +204,12 @@ def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Ba
         if (endpoint.get("conditions") or {}).get("ready") is not False
         for address in endpoint["addresses"]
     ]
-    return Backend(f"{namespace}-{name}-{requested}", tuple(sorted(addresses)))
+    return Backend(upstream_name(namespace, name, requested), tuple(sorted(addresses)))
+
+
+def upstream_name(namespace: str, service: str, port: object) -> str:
+    """Return the name of the group of servers for a Service's port, given by name or number."""
+    return f"{namespace}-{service}-{port}"
 
 
 def _number(piece: Mapping[str, Any], name: str) -> int:
