@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 MAX_PLANNED_PINGS: Final = 512
 # Traces and held connections of all callers together.
 MAX_LEASES: Final = 1024
+# A response takes no further trace beyond this; a routing loop would exceed the size of a message.
+MAX_COLLECTED_STEPS: Final = 8192
 # How long a trace or a connection outlives its probe's timeout, if the caller has gone.
 LEASE_S: Final = 60.0
 # Probes go one after another, so that they do not delay each other, until one has no response
@@ -91,7 +93,12 @@ class Tracer:
 
     async def trace_collect_all(self, call: Call) -> list[list[Step]]:
         """Serve ``NodeClient.trace_collect_all``."""
-        return [self._collect(_key(_parse(each))) for each in call.param("probes", list)]
+        found: list[list[Step]] = []
+        for each in call.param("probes", list):
+            if sum(map(len, found)) >= MAX_COLLECTED_STEPS:
+                break
+            found.append(self._collect(_key(_parse(each))))
+        return found
 
     def _arm(self, probe: Probe, timeout_s: float) -> None:
         key = _key(probe)

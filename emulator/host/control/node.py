@@ -202,8 +202,11 @@ class NodeClient(TypedClient):
 
     async def trace_collect_all(self, probes: Sequence[PlannedProbe]) -> list[list[Step]]:
         """Stop recording these probes, and return the steps of each."""
-        steps = await self._call_recent(NodeMethod.TRACE_COLLECT_ALL, probes=list(probes))
-        return cast("list[list[Step]]", steps)
+        steps: list[list[Step]] = []
+        # A response with many steps has only the first probes.
+        while rest := list(probes[len(steps) :]):
+            steps += await self._call_recent(NodeMethod.TRACE_COLLECT_ALL, probes=rest)
+        return steps
 
     async def probe_lookup(
         self,
