@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Destination, Exchange
+    from podwire.emulator.diagnosis.core.choices import Summary
     from podwire.emulator.diagnosis.sender import Sender
     from podwire.emulator.diagnosis.targets import Target, Targets
     from podwire.emulator.host.control.node_messages import (
@@ -196,13 +197,13 @@ class Prober:
         """Record a query like the resolver's, and repeat a lookup that may succeed later."""
         is_silent = found["error"] == "timeout"
         by_server = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
-        queries = [each for own in by_server for each in own]
-        # A retry can meet the failing replica or path again, unless another server takes it.
-        summaries = [summarize([own]) for own in by_server]
-        if 0 < (share := min((each.share for each in summaries), default=0)) < 1:
-            self._fails(share)
-            self.probes += [each for each in summaries[0].probes if each.exchange.failed][:1]
+        if _partial_failure(by_server) and any(map(self._may_be_delayed, chain(*by_server))):
+            by_server = await self._query(found, LOSS_PROBES, self._patience_s / 2)
+        if summary := _partial_failure(by_server):
+            self._fails(summary.share)
+            self.probes += [each for each in summary.probes if each.exchange.failed][:1]
             return {**found, "error": "timeout"}
+        queries = [*chain(*by_server)]
         is_blocked = all(q.exchange.failed and q.has_ended for q in queries)
         if is_silent and not (is_blocked and len(found["servers"]) == 1):
             is_lossy = any(each.has_ended for each in queries)
@@ -213,7 +214,7 @@ class Prober:
         is_answered = found["error"] not in _UNANSWERED
         if is_answered and all(each.exchange.failed for each in queries):
             by_server = await self._query(found, LOSS_PROBES, self._timeout_s + found["duration_s"])
-            queries = [each for own in by_server for each in own]
+            queries = [*chain(*by_server)]
         # With several servers or endpoints, show a query that had the resolver's result.
         alike = [each for each in queries if each.exchange.failed != is_answered]
         self.probes += alike[:1]
@@ -441,6 +442,12 @@ class Prober:
         )
         outcome, steps = await sender.record([opening, data], self._patience_s, request)
         return [requested(opening, outcome, *steps)]
+
+
+def _partial_failure(by_server: Sequence[Sequence[Probed]]) -> Summary | None:
+    """Return the best name server if it has a failing replica or path, which a retry can meet."""
+    best = min((summarize([own]) for own in by_server), key=lambda each: each.share, default=None)
+    return best if best and 0 < best.share < 1 else None
 
 
 def _has_failed(probes: Sequence[Probed]) -> bool:

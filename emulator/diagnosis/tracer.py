@@ -129,7 +129,7 @@ async def trace(
     )
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
         await _check_that_it_exists(targets, wanted, attempt, finding)
-    if finding and finding == reasons.explain(attempt, evidence, finding):
+    if finding and finding == reasons.explain(attempt.backend or attempt, evidence, finding):
         notes += finding.effects[:MAX_DECISIONS_SHOWN]
     notes += [each async for each in _unseen_faults(injector, attempt)]
     notes += _smaller_mtus(attempt)
