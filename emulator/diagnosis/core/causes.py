@@ -136,7 +136,7 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 def _checked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return a finding of the checks about an end of a failed attempt, or the place of its loss."""
-    failed = [each for each in attempt.exchanges if each.failed]
+    failed = [each for each in attempt.exchanges if each.failed and not each.tls_reason]
     if not failed and not (attempt.lookup and attempt.lookup.error):
         return None
     subjects = consequences.involved(attempt, failed, evidence)

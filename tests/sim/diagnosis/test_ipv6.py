@@ -67,7 +67,7 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
     address = await set_scene(cluster, service("old", "web"))
     assert await cluster.diagnose() == []
     assert f"[{address}]:80" in str(await cluster.trace("client", "both:80", ip_version=6))
-    assert "fd00:" not in str(await cluster.trace("client", "both:80"))
+    assert "fd00:" not in str(await cluster.trace("client", "both:80", ip_version=4))
     # The pod's MSS exceeds the MTU of the node's tunnel.
     assert (await cluster.trace("node-0", "both:80", ip_version=6)).delivered
     assert "is IPv4 only" in (await cluster.trace("client", "old:80", ip_version=6)).cause
@@ -89,7 +89,7 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
         assert words in traced.cause, str(traced)
         causes = [each.cause for each in await cluster.diagnose()]
         assert any(words in each and "IPv6" in each for each in causes), causes
-        over_ipv4 = await cluster.trace("client", "both:80")
+        over_ipv4 = await cluster.trace("client", "both:80", ip_version=4)
         assert over_ipv4.delivered
         assert not over_ipv4.cause
         await repair(cluster, traced.remedy)
@@ -111,7 +111,7 @@ async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> N
     head = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
     await cluster.apply([{**head, "metadata": {"name": "all"}, "spec": spec}])
     await asyncio.sleep(5)
-    assert (await cluster.trace("client", "both:80")).delivered
+    assert (await cluster.trace("client", "both:80", ip_version=4)).delivered
     traced = await cluster.trace("client", "both:80", ip_version=6)
     assert "an IPv4 ipBlock matches no IPv6 address" in traced.cause
     assert "::/0" in traced.remedy
