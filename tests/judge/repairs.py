@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
@@ -34,6 +35,7 @@ class Repair:
     deleted: list[str] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
     rounds: int = 0
+    duration_s: float = 0
 
 
 def first_command(answers: Sequence[Answer]) -> list[str]:
@@ -81,6 +83,7 @@ async def follow(
 
     Further remedies come from the trace of ``traced``, or without one from ``diagnose``.
     """
+    began_at = asyncio.get_running_loop().time()
     # One change can have several findings, such as the routes and neighbors of a device.
     right = [each for each in answers if any(c.is_named_by(each.cause) for c in changes)]
     repair, credit, tried = Repair(failing=goal), max(len(changes), len(right)), []
@@ -107,5 +110,5 @@ async def follow(
     working = [each for each in scene.wanted if each not in failing]
     repair.broken = await _still_failing(scene, await scene.clients.failing(working, 0.5))
     repair.admitted = await scene.clients.connecting(scene.forbidden)
-    repair.rounds = len(tried)
+    repair.rounds, repair.duration_s = len(tried), asyncio.get_running_loop().time() - began_at
     return repair

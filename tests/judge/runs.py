@@ -176,15 +176,20 @@ class Judge:
                 arguments = (scene, seen.changes, answers, seen.failing, goal, flow)
                 repair = self._in_copy(broken, functools.partial(follow, *arguments))
                 if repair.broken:
-                    check = functools.partial(scene.clients.failing, repair.broken, THOROUGH)
-                    missed = self._in_copy(broken, check)
-                    repair.broken = [each for each in repair.broken if each not in missed]
+                    repair.broken = self._in_copy(broken, functools.partial(_spared, scene, repair))
             if repair.outcome == REPAIRED and repair.rounds == 1:
                 previous = commands, repair
             _record(repair, score)
             admitted = [each for each in repair.admitted if each not in seen.admitted]
             suspects[tool] = repair.broken + admitted
         return suspects
+
+
+async def _spared(scene: Scene, repair: Repair) -> list[Flow]:
+    """Return the flows that fail after a repair, but still work at that time without it."""
+    await scene.wait(repair.duration_s)
+    doomed = await scene.clients.failing(repair.broken, THOROUGH)
+    return [each for each in repair.broken if each not in doomed]
 
 
 def _record(repair: Repair, score: Score) -> None:
