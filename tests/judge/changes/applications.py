@@ -78,7 +78,7 @@ def service(rng: Random, survey: Survey) -> Change:
         withdraws = ("ingress",) if field in ("port", "type", "loadBalancerSourceRanges") else ()
     what = {
         "selector": "select",
-        "port": word(value),
+        "port": rf"{word(value)}|has port \d+ for \w+ only",
         "nodePort": word(value),
         "protocol": word(value),
         "type": word(value, "type"),
@@ -87,6 +87,8 @@ def service(rng: Random, survey: Survey) -> Change:
     namings = [(word(name), what)]
     if value == {"app": "batch"}:  # the state cannot tell a wrong selector from a wrong port
         namings.append((word(name), "batch", "listen"))
+    if field == "type":  # nor does it tell who had a released port or address
+        namings.append((r"\bno Service|not a node ?port",))
     label = f"Service {field}{' of DNS' if name == 'kube-dns' else ''}"
     return Change(label, (_set(obj, path, value),), tuple(namings), (), _DELAY_S, withdraws)
 
@@ -218,7 +220,7 @@ def corefile(rng: Random, survey: Survey) -> Change:
     else:
         text = own.sub("", text).replace("{\n", f"{{\n    {directive}\n", 1)
     if plugin == "kubernetes":
-        what += f"|{word('cluster.test')}"
+        what += f"|{word('cluster.test', 'namespaces', 'labels')}"
     commands, delay_s = [patch(obj, {"data": {"Corefile": text}})], _RELOAD_S
     if rng.random() < 0.85:
         commands.append("kubectl -n kube-system delete pod -l k8s-app=kube-dns --wait=false")
