@@ -227,14 +227,17 @@ async def test_remedies_restore_the_objects_of_dns_and_the_settings_of_a_pod(
 ) -> None:
     cluster = podwire_cluster
     await start(cluster)
+    await kubectl(cluster, "-n kube-system run other --image=nginx -l app=other")
     for name, path, value in (
         ("service/kube-dns", "/spec/ports/0/targetPort", 5353),
+        ("service/kube-dns", "/spec/ports/0/targetPort", "unnamed"),
+        ("service/kube-dns", "/spec/selector", {"app": "other"}),
         ("deployment/coredns", "/spec/template/spec/containers/0/args/1", "/etc/other"),
     ):
         patch = json.dumps([{"op": "replace", "path": path, "value": value}])
         await kubectl(cluster, f"-n kube-system patch {name} --type=json -p '{patch}'")
         await asyncio.sleep(10)
-        await paste_remedy(cluster, name.partition("/")[2], str(value))
+        await paste_remedy(cluster, name.partition("/")[2], json.dumps(value).replace(" ", ""))
 
     for script, fact in (
         ("echo nameserver 10.3.0.99 > /etc/resolv.conf", "10.3.0.99"),

@@ -13,7 +13,9 @@ from podwire.emulator.diagnosis.core.objects import (
     kubectl,
     label,
     listed,
+    patch_service,
     services_named,
+    show,
     similar,
     similar_service,
     slices_of,
@@ -143,7 +145,6 @@ def _alias(service: Object, why: str, remedy: str) -> Finding:
 def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if an ExternalName cannot resolve, whatever external servers know."""
     target = service["spec"].get("externalName", "").rstrip(".")
-    edit = kubectl("edit", service, "service")
     if target.replace(".", "").isdigit():
         remedy = "For an address, use a Service without a selector, and an EndpointSlice"
         return _alias(
@@ -156,11 +157,13 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
         if name.domain != DOMAIN:
             return None
         why = as_clause(why_no_service(name, evidence).cause)
-        return _alias(service, why, f"Correct its externalName: {edit}")
+        return _alias(service, why, f"Correct its externalName: {show(service, 'service')}")
     if not name.domain:
         full = full_name(name.service, name.namespace, name.host)
         why = "search domains do not apply to an alias"
-        return _alias(service, why, f"Set its externalName to {full}: {edit}")
+        return _alias(
+            service, why, f"Use the full name: {patch_service(service, 'externalName', full)}"
+        )
     return None
 
 
@@ -170,7 +173,7 @@ def _external_alias(
     target = service["spec"]["externalName"]
     name = parse_name(target, namespace_of(service), evidence)
     behind = name and evidence.get("Service", name.service, name.namespace)
-    edit = f"its externalName: {kubectl('edit', service, 'service')}"
+    edit = f"its externalName: {show(service, 'service')}"
     if behind and (found := why_no_endpoints(behind, evidence)):
         return _alias(service, found.cause, f"{found.remedy}; or correct {edit}")
     if not behind and (problem := _upstream_problem(lookup, answer, evidence)):

@@ -12,6 +12,7 @@ from podwire.emulator.diagnosis.core.dns.installed import recreate, restored
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
+    endpoints_of,
     label,
     listed,
     ports_of,
@@ -25,6 +26,7 @@ from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
+from podwire.emulator.diagnosis.core.services.sockets import is_closed
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.net.addr import Prefix, format_ip
 
@@ -93,12 +95,21 @@ def injected_fault(evidence: Evidence) -> Finding | None:
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:
     """Return the reason why no pod serves a DNS Service; None if one does."""
-    if not any(each["port"] == PORT and protocol_of(each) == "udp" for each in ports_of(service)):
+    port = next(
+        (p for p in ports_of(service) if (p["port"], protocol_of(p)) == (PORT, "udp")), None
+    )
+    if port is None:
         cause = f"The queries of pods find no UDP port {PORT} in Service {label(service)}"
         found = about_service(FindingKind.SERVICE_PORT, service, cause, "Add the port")
         return _explained(found, service, evidence)
-    if (reason := why_no_endpoints(service, evidence)) is None:
-        return None
+    if (reason := why_no_endpoints(service, evidence, port)) is None:
+        ends = endpoints_of(service, port, evidence)
+        if not all(is_closed(each.ip, each.port, "udp", evidence) for each in ends):
+            return None
+        cause = "No pod that cluster DNS selects listens for queries"
+        found = about_service(FindingKind.SELECTOR_MISMATCH, service, cause, "")
+        # With the installed selector, the pods' reviews have the reason.
+        return changed if (changed := restored(found, evidence)) != found else None
     found = replace(
         reason,
         cause=f"Cluster DNS has no ready pod: {reason.problem}",
