@@ -181,7 +181,7 @@ async def test_lost_dns_queries(podwire_cluster: Cluster) -> None:
     await cluster.apply(policy | {"metadata": {"name": "to-web"}})
     await asyncio.sleep(2)
     await expect(
-        cluster, "client", "web:80", "to-web drops the DNS queries of client", "UDP and TCP"
+        cluster, "client", "web:80", "to-web drops the DNS queries of client", '"TCP","port":53'
     )
     assert await kinds(cluster) == ["policy-dns"]
 
