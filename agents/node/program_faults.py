@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.units.unit import Unit
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
 
     # Its argument is to be called when the program has done what it does first.
     Program = Callable[[Callable[[str], None]], Coroutine[Any, Any, None]]
+
+# The wait before a restarted daemon that has failed is started again.
+RESTART_S: Final = 5.0
 
 
 class ProgramFaults:
@@ -106,9 +110,17 @@ class ProgramFaults:
         """See ``Machine.supervise``."""
         unit = self.unit(name)
         env = unit.attach(env)
+        await self.until_startable(name, env.on_ready)
+        await _run_until(daemon(env), unit.killed, before_kill=before_kill)
         while True:
             await self.until_startable(name, env.on_ready)
-            await _run_until(daemon(env), unit.killed, before_kill=before_kill)
+            try:
+                await _run_until(daemon(env), unit.killed, before_kill=before_kill)
+            except* UsageError as group:
+                # The kernel may reject what the daemon writes, because a user has changed it.
+                error = group.exceptions[0]
+                env.log.error("%s failed, and restarts in %g s: %s", name, RESTART_S, error)
+                await wait_for_event(unit.changed, RESTART_S)
 
     async def run(self, name: str, program: Program, on_ready: Callable[[str], None]) -> None:
         """Run a program that does not use its gate whenever it is not down, until cancelled.

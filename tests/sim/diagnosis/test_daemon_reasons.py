@@ -414,3 +414,12 @@ async def test_a_change_that_a_pod_has_not_read_is_a_note(podwire_cluster: Clust
     await paste(cluster, note.remedy)
     await asyncio.sleep(SETTLE_S)
     assert await cluster.diagnose(notes=True) == []
+
+
+@pytest.mark.podwire(time="virtual", nodes=1, network="gossip", ip_family="dual", dns=False)
+async def test_a_daemon_that_cannot_restart_spares_its_node(podwire_cluster: Cluster) -> None:
+    cluster, sysctl = podwire_cluster, "sysctl -w net.ipv6.conf.gossip-v6.disable_ipv6"
+    await sh(cluster, "node-0", f"{sysctl}=1; systemctl restart gossip; sleep 1")
+    assert "gossip failed, and restarts" in await sh(cluster, "node-0", "journalctl -u gossip")
+    await sh(cluster, "node-0", f"{sysctl}=0; sleep {SETTLE_S}")
+    assert await cluster.diagnose() == []
