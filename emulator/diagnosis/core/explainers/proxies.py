@@ -18,6 +18,7 @@ from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.traffic import proxy_node
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.faults import KUBE_PROXY
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -40,10 +41,16 @@ def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Findi
         return None
     endpoints = {(x.ip, x.port) for x in endpoints_of(frontend.service, frontend.port, evidence)}
     ip, port = exchange.endpoint or exchange.address, exchange.endpoint_port or exchange.port
-    if not endpoints or (ip, port) in endpoints:
-        return None
     name, steps = label(frontend.service), _steps_at(node, exchange)
-    if (ip, port) != (exchange.address, exchange.port):
+    if not endpoints:
+        return None
+    if (ip, port) in endpoints:
+        lacking = evidence.nodes[node]["mismatches"] if node in evidence.nodes else ()
+        has_reply = any(each["direction"] == "reply" for each in exchange.steps)
+        if not has_reply or all(each["daemon"] != KUBE_PROXY for each in lacking):
+            return None
+        effect = f"{node} lacks the rules that make the replies of Service {name} return"
+    elif (ip, port) != (exchange.address, exchange.port):
         is_used = ip in evidence.pods_by_address or ip in evidence.owners
         what = "which is no longer an endpoint" if is_used else "a pod that is gone"
         effect = f"{node} still sends Service {name} to {join_host_port(ip, port)}, {what}"
