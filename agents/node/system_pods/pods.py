@@ -201,6 +201,9 @@ class SystemPods:
         except PodwireError as error:
             self._starts[system.name] = start._replace(error=str(error))
             raise
+        # kube-proxy sets these now, so they are its own even if a user wrote the same values.
+        for name, _ in self.proxies[0].sysctls or ():
+            (self._kernel.root.sysctl.overrides or {}).pop(name, None)
         for node in self.proxies:
             remove_other_mode(self._kernel.root.netfilter.of(node.version), node.mode)
         return ignored
