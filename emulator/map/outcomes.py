@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.diagnosis.core import causes
-from podwire.emulator.diagnosis.dns_reviews import dns_reviews
 from podwire.emulator.diagnosis.lasting_findings import findings_of
 
 if TYPE_CHECKING:
@@ -46,9 +45,7 @@ class WatchedOutcomes:
             started = clock()
             with suggesting_for(status["name"]):
                 checked = {(each.kind, each.subject) for each in causes.diagnose(evidence)}
-                reviews = await dns_reviews(evidence, status, self._transport)
-                reviewed = evidence.with_facts(dns_reviews=reviews)
-                found = await findings_of(reviewed, status, self._transport)
+                found = await findings_of(evidence, status, self._transport)
             new = {(each.kind, each.subject): each for each in found if not each.is_note}
             # The nodes can have changed since the evidence was read.
             self.findings = [new[key] for key in new if key in earlier and key not in checked]
