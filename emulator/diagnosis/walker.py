@@ -40,7 +40,7 @@ MAX_TURNS: Final = 256
 
 
 async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow]) -> list[Failure]:
-    """Return the flows that fail, in their order."""
+    """Return the flows that fail, in their order; of many that fail alike, only some."""
     async with contextlib.AsyncExitStack() as stack:
         walker = _Walker(status, transport, stack)
         shared = await walker.aspects_of(flows) if len(flows) > MAX_UNSHARED else {}
@@ -53,7 +53,6 @@ async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow
         failed = [each for each in paths if each.has_failed]
         recorded = await walker.follow(worth_recording(failed), records=True)
     found = failures_of(failed, recorded, walker.routers)
-    found |= cover.inferred(found)
     return [found[each] for each in flows if each in found]
 
 

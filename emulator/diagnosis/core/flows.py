@@ -27,11 +27,9 @@ class Failure(NamedTuple):
     """A flow that does not work on some of its paths.
 
     ``exchanges`` has one path for each way of failing, with its steps as a probe would record them,
-    and ``share`` is the part of all connections that fail.  Steps are recorded for a limited
-    number of failures.  The others have no ``exchanges``, but usually a flow that is ``like`` them.
+    and ``share`` is the part of all connections that fail.
     """
 
     flow: Flow
     exchanges: tuple[Exchange, ...]
     share: float
-    like: Flow | None = None

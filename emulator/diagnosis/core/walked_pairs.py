@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.flows import Failure, Flow
+    from podwire.emulator.diagnosis.core.flows import Flow
     from podwire.emulator.host.control.walks import View
 
 # An aspect counts as the cause after it has been part of this many failed flows.
@@ -60,18 +60,3 @@ class Cover:
         working.update(each for flow in flows for each in of[flow])
         doubtful = [flow for flow in self._open if not working.issuperset(of[flow])]
         self._open = sorted(doubtful, key=lambda flow: len({*of[flow]} - working))
-
-    def inferred(self, failures: Mapping[Flow, Failure]) -> dict[Flow, Failure]:
-        """Return the failures of the remaining flows, like those that share a doubtful aspect."""
-        causes = {
-            each: failure
-            for flow, failure in failures.items()
-            for each in self._aspects.get(flow, ())
-            if each not in self._working
-        }
-        found = {}
-        for flow in self._open:
-            if known := next(filter(None, map(causes.get, self._aspects[flow])), None):
-                like = known.flow if known.exchanges else known.like
-                found[flow] = known._replace(flow=flow, exchanges=(), like=like)
-        return found

@@ -169,15 +169,11 @@ def failures_of(
 ) -> dict[Flow, Failure]:
     """Combine the failed paths of each flow; one that works when it is repeated does not count."""
     exchanges = {each.original: each.exchange(routers) for each in recorded if each.has_failed}
-    examples = {each.kind: each.flow for each in reversed(exchanges) if each}
-    repeated = {each.original.kind for each in recorded if each.original}
     by_flow: dict[Flow, list[Path]] = defaultdict(list)
     for path in failed:
-        if path.kind in examples or path.kind not in repeated:
-            by_flow[path.flow].append(path)
+        by_flow[path.flow].append(path)
     found = {}
     for flow, paths in by_flow.items():
-        own = tuple(exchanges[each] for each in paths if each in exchanges)
-        share = min(1.0, round(sum(each.share for each in paths), 6))
-        found[flow] = Failure(flow, own, share, None if own else examples.get(paths[0].kind))
+        if own := tuple(exchanges[each] for each in paths if each in exchanges):
+            found[flow] = Failure(flow, own, min(1.0, round(sum(e.share for e in paths), 6)))
     return found

@@ -135,7 +135,7 @@ def ending(exchange: Exchange) -> object:
 async def probe(cluster: Cluster, flow: Flow) -> Exchange:
     machines, client = cluster._machines, Client("", flow.node, flow.source)
     async with Sender(await machines.status(), machines.transport, client) as sender:
-        (found,) = await sender.send("connect", [flow.address], flow.port, 0.9)
+        (found,) = await sender.send("connect", [(flow.address, flow.port)], 0.9)
     return found.exchange
 
 
@@ -289,7 +289,9 @@ async def test_shared_walks_find_the_same_failures(
         found = []
         for limit in (len(flows), 0):
             monkeypatch.setattr(walker, "MAX_UNSHARED", limit)
-            found.append([each.flow for each in await failures(cluster, flows)])
+            failed = await failures(cluster, flows)
+            ends = (journey_of(each).end for one in failed for each in one.exchanges)
+            found.append({each and (each["node"], each["reason"]) for each in ends})
         assert found[0] == found[1], (where, change)
         counts.add(len(found[0]))
         await cluster.exec(where, "sh", "-c", undo)
