@@ -9,6 +9,7 @@ from podwire.agents.node.control.filtered import filtered
 from podwire.emulator.net.addr import V6, format_ip, format_mac, is_link_local
 from podwire.emulator.net.stack.devices.tunnel import Vxlan
 from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Device, Listener, NamespaceState, Route
@@ -42,6 +43,7 @@ def namespace_state(ns: NetNs, version: int = 4) -> NamespaceState:
         ],
         "listeners": _listeners(ns),
         "redirects": _redirects(ns, version),
+        "has_user_rules": _has_user_rules(ns, version),
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
@@ -130,6 +132,13 @@ def _redirects(ns: NetNs, version: int) -> bool:
     table = None if ns is ns.kernel.root else ns.netfilter.of(version).made_tables.get("nat")
     chains = table.present.values() if table else ()
     return any(rule.spec.jump in ("REDIRECT", "DNAT") for chain in chains for rule in chain.rules)
+
+
+def _has_user_rules(ns: NetNs, version: int) -> bool:
+    tables = ns.netfilter.of(version).made_tables.values()
+    # A chain that is still lazy has not been edited.
+    chains = (chain for each in tables for chain in each.present.values() if chain.lazy is None)
+    return any(rule.owner is RuleOwner.USER for chain in chains for rule in chain.rules)
 
 
 def _routes(ns: NetNs, version: int) -> list[Route]:

@@ -6,6 +6,7 @@ A larger one is sampled: each pod, each Service port and each pair of nodes is i
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from podwire.emulator.diagnosis.core.families import only, version_of
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 # Of one class, such as pods to Services, all combinations are followed up to this number.
 MAX_COMBINATIONS: Final = 400
 MAX_PORTS_PER_POD: Final = 4
+# Nodes with changed kernels, from which every Service is followed.
+MAX_CHANGED_NODES: Final = 3
 _PROTOCOLS: Final = ("tcp", "udp")
 
 
@@ -123,10 +126,18 @@ class _Plan:
         """Connect to each port from as many clients as the number of endpoints allows."""
         paths = sum(self._endpoint_counts[each] for each in ports)
         count = min(len(clients), max(1, MAX_COMBINATIONS // max(1, paths)))
+        # Nodes that have just what their daemons want treat a Service alike.
+        changed = {each.node: each for each in clients if self._is_changed(each.node)}
         for index, target in enumerate(ports):
-            for turn in range(count):
-                client = clients[(index + turn * len(clients) // count) % len(clients)]
+            turns = (index + turn * len(clients) // count for turn in range(count))
+            chosen = [clients[turn % len(clients)] for turn in turns]
+            for client in (*chosen, *islice(changed.values(), MAX_CHANGED_NODES)):
                 yield client.to(target, full_size=paths <= MAX_COMBINATIONS)
+
+    def _is_changed(self, node: str) -> bool:
+        state = self._evidence.nodes[node]
+        root = state["namespaces"][0]
+        return bool(state["mismatches"] or root.get("deviations") or root.get("has_user_rules"))
 
     def _of_kubelets(self) -> Iterator[Flow]:
         """Connect each node with its own pods, as the kubelet's probes do."""

@@ -130,6 +130,8 @@ class NamespaceState(TypedDict):
     real_listeners: NotRequired[list[Listener]]
     # Whether it is a pod with rules that can send connections to another port, as for a sidecar.
     redirects: bool
+    # Whether a command in a shell has added an iptables rule.
+    has_user_rules: NotRequired[bool]
     # The number of dropped packets, by ``DropReason``.
     drops: dict[str, int]
     # The numeric sysctls that have been set.

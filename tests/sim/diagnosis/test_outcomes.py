@@ -69,3 +69,15 @@ async def test_a_sample_has_every_pod_service_and_pair_of_nodes(
     pods = evidence.pods_by_address
     pairs = {(e.node, pods[e.address]["spec"]["nodeName"]) for e in sample if e.address in pods}
     assert len(pairs) == 3 * 3
+
+
+async def test_a_rule_against_one_of_many_services_is_found_on_any_node(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+    monkeypatch.setattr(flow_plan, "MAX_COMBINATIONS", 1)
+    address = (await podwire_cluster.get("service/web"))["spec"]["clusterIP"]
+    for node in podwire_cluster.nodes:
+        await sh(podwire_cluster, node, f"iptables -t raw -I OUTPUT -d {address} -j DROP")
+        assert [each.node for each in await podwire_cluster.diagnose()] == [node]
+        await sh(podwire_cluster, node, "iptables -t raw -D OUTPUT 1")
