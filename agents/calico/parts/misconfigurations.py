@@ -48,7 +48,7 @@ def misconfigurations(
         if stated not in own:
             yield _wrong_address(name, stated, each)
         elif version == 4:
-            yield from _wrong_interface(config, own[stated])
+            yield from wrong_interface_of(config, own[stated])
     settings = _spec(items.get(resource_key("BGPConfiguration", "default")))
     peers = _all(items, "BGPPeer")
     pools = {
@@ -165,7 +165,8 @@ def _without_peer(
     )
 
 
-def _wrong_interface(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:
+def wrong_interface_of(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:
+    """Yield a finding if other nodes cannot reach the node at its detected address."""
     if wrong := wrong_interface(config.topology, config.name, ip):
         chosen, better, peers = wrong
         remedy = f"Set network.ipAutodetectionMethod to interface={better} in the cluster file."

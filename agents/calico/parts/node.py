@@ -175,19 +175,23 @@ class CalicoNetwork(NodeNetwork):
 
     def _detect_address(self, method: str) -> None:
         """Select the node's address; raises UsageError."""
-        config, ns = self._config, self._machine.kernel.root
-        if not (method or self._detection or config.topology.is_routed):
-            return
+        if method or self._detection or self._config.topology.is_routed:
+            self._address, self._nic, self._detection = self._detect(method)
+
+    def _detect(self, method: str) -> tuple[Address, str, str]:
+        """Return the address that a method selects, its interface and the log line."""
         from podwire.agents.calico.node.autodetection import detect, parse_method
+
+        config, ns = self._config, self._machine.kernel.root
 
         def source_for(ip: int) -> int | None:
             route = ns.route_output(ip)
             return ns.preferred_source(route, ip) if route is not None and route.dev else None
 
         internal_ip = config.machine.loopback or config.ip
-        found, self._detection = detect(parse_method(method), ns.addrs(), internal_ip, source_for)
-        self._address = Address(found.ip, found.length)
-        self._nic = self._machine.nic if found.dev == "lo" else found.dev
+        found, line = detect(parse_method(method), ns.addrs(), internal_ip, source_for)
+        nic = self._machine.nic if found.dev == "lo" else found.dev
+        return Address(found.ip, found.length), nic, line
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run calico-node until cancelled."""
@@ -371,6 +375,21 @@ class CalicoNetwork(NodeNetwork):
         mtu, self._tunnel_mtu = self._mtus(data)
         self._cni.install(mtu)
         return ()
+
+    def check_pod(
+        self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
+    ) -> Sequence[Misconfiguration]:
+        """See ``NodeNetwork.check_pod``."""
+        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.parts.misconfigurations import wrong_interface_of
+        from podwire.agents.calico.parts.system_pod import AUTODETECTION
+
+        self._mtus(data)
+        method, address = env.get(AUTODETECTION, ""), self._address
+        parse_method(method)
+        with contextlib.suppress(UsageError):
+            address = self._detect(method)[0]
+        return [*wrong_interface_of(self._config, address.ip)]
 
     def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
         """The node's commands, and ``calico-node``."""

@@ -106,8 +106,11 @@ class Counterfactuals:
     def of_traffic(self, question: Question) -> Reason | None:
         """Explain lost packets; of the nodes that are asked, only one does."""
         source, ip = parse_address(question.source), parse_address(question.address)
+        names = {each.name: name for name, each in self._machines.items()}
+        passed = [names[each] for each in question.path if each in names]
         near, far = self._node_with(source), self._node_with(ip)
-        passed = [name for name, each in self._machines.items() if each.name in question.path]
+        if far and passed and not near:
+            near = passed[0]  # It has translated a Service's address for an outside client.
         start = self._machines[near] if near else self._topology.by_address.get(source)
         is_known = bool(far) or ip in self._topology.by_address
         answering = next(filter(None, (near, far, *passed, *self._machines)), "")
@@ -119,10 +122,22 @@ class Counterfactuals:
         }
         scene = scene._replace(pods=pods, balanced="" if is_known else question.address)
 
-        if source in self._pods and near and (question.port or question.protocol == "icmp"):
+        last = question.path[-1]
+        is_third = any(
+            x.name == last and name not in (near, far) for name, x in scene.nodes.items()
+        )
+        is_new = near and source in pods and (question.port or question.protocol == "icmp")
+
+        def check(replica: Replica) -> Loss | None:
             udp_port = question.port if question.protocol == "udp" else 0
-            return self._explain(scene, lambda each: each.from_pod(source, ip, udp_port))
-        return self._explain(scene, lambda each: each.loss(start.name, ip))
+            loss = (
+                replica.from_pod(source, ip, udp_port) if is_new else replica.loss(start.name, ip)
+            )
+            if loss is None and near and far and {source, ip} <= pods.keys():
+                loss = replica.loss(self._machines[far].name, source)
+            return loss or (replica.detour(start.name, ip, last) if far and is_third else None)
+
+        return self._explain(scene, check)
 
     def of_session(self, version: int, peer: str, *, is_needed: bool) -> Reason | None:
         """Explain why this node has no session with a machine.

@@ -31,6 +31,7 @@ from podwire.agents.calico.store.datastore import KVPair
 from podwire.agents.router.core.config import RouterConfigs
 from podwire.emulator.net.addr import Addr, Prefix, format_ip, ip_version, pack_ip, unpack_ip
 from podwire.emulator.net.topology import MANAGEMENT
+from podwire.emulator.net.wire.ipv6 import MIN_MTU
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -86,6 +87,8 @@ class Replica:
         self._felix: dict[str, _Felix] = {}
         self._kernels: dict[str, MemoryKernel] = {}
         self._speakers: dict[str, Speaker] = {}
+        # The machines that the packets of the last ``detour`` have reached.
+        self._passed: set[str] = set()
         items = {resource_key(*x): KVPair(resource_key(*x), each) for x, each in resources.items()}
         pools = read_pools(each for each in items.values() if each.value["kind"] == "IPPool")
         self._assign_tunnel_addresses(items, pools)
@@ -252,8 +255,19 @@ class Replica:
         """Return why some packets from a machine do not reach an address, or None."""
         return next(self._losses((start,), ip), None)
 
+    def detour(self, start: str, ip: int, node: str) -> Loss | None:
+        """Return a loss if packets for an address pass a node that is neither of their ends."""
+        self._passed.clear()
+        if self.loss(start, ip) or node not in self._passed:
+            return None
+        speaker = self._speakers.get(start)
+        learned = reasons.preference(speaker, ip, self._name_of) if speaker else ""
+        consequence = "routes lead through a third node, which drops the packets"
+        return Loss("stray-route", consequence, learned and f"{start} {learned}.")
+
     def _losses(self, path: tuple[str, ...], ip: int) -> Iterator[Loss]:
         name, scene = path[-1], self._scene
+        self._passed.add(name)
         if name in self._felix and not self._felix[name].state.settings.is_enabled:
             yield Loss("route-missing", "felix does not program IPv6", "")
         pod_node, machine = (
@@ -303,9 +317,12 @@ class Replica:
             [(each.vni, each.port) for each in self._tunnels(end) if each.name == device]
             for end in (name, far)
         ]
+        mtu = min(x.mtu for end in (name, far) for x in self._tunnels(end) if x.name == device)
         effect = f"{far} does not accept the packets of {name}'s {device}."
         if far not in self._felix:
             yield Loss("tunnel-to-router", "the tunnel ends at a router, which drops it", effect)
+        elif ip_version(outer) == 6 and mtu < MIN_MTU:
+            yield Loss("mtu", f"the tunnel's MTU is below the {MIN_MTU} that IPv6 needs", effect)
         elif ends[0] != ends[1]:
             yield Loss("tunnel-mismatch", "the ends of the tunnel do not match", effect)
         elif not any(self._name_of(each.ip) == name for each in self._felix[far].state.nodes):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -156,8 +155,8 @@ def commands(
         if not edit.path and edit.new is None:
             found.append(["podwire", "calicoctl", "delete", edit.kind.lower(), edit.name])
         elif not edit.path:
-            script = f"echo {shlex.quote(_text(edit.new))} | calicoctl create -f -"
-            found.append(["podwire", "exec", machine, "--", "sh", "-c", script])
+            script = 'echo "$0" | calicoctl create -f -'
+            found.append(["podwire", "exec", machine, "--", "sh", "-c", script, _text(edit.new)])
         elif edit.path[0] == "metadata":
             found.append(_on_kubernetes_node("label", edit.field, edit))
         elif annotation := _annotation(edit, resources[key]):

@@ -195,12 +195,8 @@ def _with_family(finding: Finding, versions: set[int]) -> Finding:
 def _findings(evidence: Evidence) -> list[Finding]:
     is_primary = evidence.version == evidence.versions[0]
     checks = [each for each in CHECKS if is_primary or each not in _OF_PRIMARY]
-    fabric, roots = survey(evidence)
+    roots = obstacles(evidence)
     others: list[Finding] = []
-    if fabric is not None:
-        from podwire.emulator.diagnosis.core.fabric.balancers import unreachable_balancers
-
-        others += unreachable_balancers(fabric)
     effects: dict[int, list[str]] = {}
     for finding in (finding for check in checks for finding in check(evidence)):
         if (root := consequences.root_of(finding, evidence, roots)) is not None:

@@ -8,6 +8,7 @@ import shlex
 from typing import TYPE_CHECKING, Any
 
 import podwire
+from podwire.emulator.net.addr import join_host_port
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -52,14 +53,15 @@ async def paste(cluster: Cluster, line: str) -> None:
 
 async def until(cluster: Cluster, source: str, address: str, *, works: bool) -> None:
     """Wait until all connections succeed, or one fails."""
-    script = f"for i in 1 2 3 4; do nc -z -w 1 {address.replace(':', ' ')}; done"
+    host, _, port = address.rpartition(":")
+    script = f"for i in 1 2 3 4; do nc -z -w 1 {host.strip('[]')} {port}; done"
     async with asyncio.timeout(CONVERGENCE_S):
         while ((await cluster.exec(source, "sh", "-ec", script)).exit_code == 0) != works:
             await asyncio.sleep(2)
 
 
 async def server(cluster: Cluster) -> str:
-    return f"{(await cluster.get('pod/w1'))['status']['podIP']}:80"
+    return join_host_port((await cluster.get("pod/w1"))["status"]["podIP"], 80)
 
 
 async def is_named_and_undone(
@@ -112,6 +114,16 @@ def test_vxlan(tmp_path: Path) -> None:
             await is_named_and_undone(cluster, fault, fact)
 
     run(tmp_path, check, network={"type": "calico", "vxlanMode": "Always"})
+
+
+def test_routes_through_a_third_node(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        # node-1 then gets equal routes to node-0's pods from both other nodes.
+        await sh(cluster, "node-1", "sysctl -w net.ipv6.fib_multipath_hash_policy=1")
+        fault = patch("node", "node-1", bgp={"asNumber": 65123})
+        await is_named_and_undone(cluster, fault, "node-1 has asNumber: 65123", "third node")
+
+    run(tmp_path, check, nodes=3, ipFamily="ipv6")
 
 
 def test_racks(tmp_path: Path) -> None:

@@ -131,7 +131,7 @@ def test_static_routes(tmp_path: Path) -> None:
         await sh(cluster, "r3", "ip route replace 172.24.1.0/24 via 172.24.2.5")
         assert "r1 and r3 lose 30 %" in (await cluster.trace("node-0", "node-1:22")).cause
         await sh(cluster, "r2", "sysctl -w net.ipv4.conf.all.rp_filter=1")
-        await repair(cluster, await only(cluster, "rp-filter", "r2", "arrive on eth2"))
+        await repair(cluster, await only(cluster, "rp-filter", "r2", "on eth2"))
 
         await sh(cluster, "r1", "ip route replace 172.24.1.0/24 via 172.24.2.1")
         await sh(cluster, "r2", "ip route add 172.24.1.11 via 172.24.2.0")

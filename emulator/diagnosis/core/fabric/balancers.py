@@ -2,61 +2,29 @@
 
 from __future__ import annotations
 
-from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import about_service, endpoints_of, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed, on_node
 from podwire.emulator.diagnosis.core.services.traffic import (
     ADVERTISEMENTS,
-    MAX_EXPLAINED,
     with_setting,
 )
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     NO_SESSION,
     SEE_DIAGNOSE,
-    addresses_of,
     announced_condition,
     uses_bgp,
 )
-from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import SPEAKER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.diagnosis.core.fabric.paths import Fabric
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
-
-
-_ENDS: Final = ("no-route", "no-answer")
-
-
-def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
-    """Yield the addresses that clients cannot reach; an obstacle gets them as effects."""
-    known = fabric.topology.by_name
-    clients = [name for name in fabric.groups() if known[name].kind == "client"]
-    if not clients:
-        return
-    numbers = count()
-    effects: dict[int, list[str]] = {}
-    for service in filter(addresses_of, fabric.evidence.all("Service")):
-        if not endpoints_of(service, None, fabric.evidence):
-            continue
-        for ip in map(parse_address, addresses_of(service)):
-            ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
-            router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
-            if router and (root := silenced_by(fabric, router, service, ip)):
-                effect = f"{router} has no route to {_address(service, ip)}."
-                effects.setdefault(id(root), []).append(effect)
-            elif router:
-                describe = unannounced if next(numbers) < MAX_EXPLAINED else _symptom
-                yield describe(fabric, router, service, ip)
-    for root in fabric.obstacles:
-        root.add_effects(effects.get(id(root), ()))
 
 
 def _address(service: Object, ip: int) -> str:

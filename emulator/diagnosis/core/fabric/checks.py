@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.fabric import links, routes
-from podwire.emulator.diagnosis.core.fabric.paths import Fabric, address_of
+from podwire.emulator.diagnosis.core.fabric import links
+from podwire.emulator.diagnosis.core.fabric.paths import Fabric
 from podwire.emulator.diagnosis.core.obstacle import Breaks
 from podwire.emulator.diagnosis.core.routing import kernels, sessions
 
@@ -29,7 +29,7 @@ def examine(evidence: Evidence, roots: Sequence[Obstacle]) -> tuple[Fabric, list
     found += [*kernels.mismatches(evidence, found)]
     with_routers = [*sessions.failed_sessions(evidence, found, with_routers=True)]
     _add(fabric, with_routers)
-    found += (*with_routers, *routes.dead_ends(fabric))
+    found += with_routers
     found += [*sessions.failed_sessions(evidence, found)]
     for each in fabric.obstacles:
         if each.lies_between is not None and each.is_physical:
@@ -58,12 +58,12 @@ def _lies_between(fabric: Fabric, obstacle: Obstacle, pair: tuple[str, str]) -> 
     if len(ends) < len(pair) or not all(each and fabric.nics(each.name) for each in ends):
         return False
     one, other = (each for each in ends if each)
-    for source, target in ((one, other), (other, one)):
-        walk = fabric.walk(source.name, address_of(target))
-        if any(each is obstacle for each, _ in walk.hits):
-            return True
-        if obstacle.filters_transit and any(each.far in obstacle.nodes for each in walk.crossings):
-            return True
+    routers = (obstacle.nodes | obstacle.peers) & fabric.routers
+    distance = len(fabric.path(one.name, other.name))
+    detours = (len(fabric.path(x, one.name) + fabric.path(x, other.name)) for x in routers)
+    is_on_path = bool(routers) and all(each == distance for each in detours)
+    if is_on_path and (obstacle.filters_transit or fabric.routed_into(obstacle)):
+        return True
     needs_sessions = Breaks.PODS not in obstacle.breaks
     cut = fabric.cut_set(one.name, other.name, needs_sessions=needs_sessions)
     return any(each is obstacle for each in cut)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import permutations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
@@ -13,7 +14,7 @@ from podwire.emulator.diagnosis.core.routing.machines import default_route, is_m
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.emulator.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.diagnosis.core.fabric.paths import Crossing, Fabric
     from podwire.emulator.host.control.node_state import Device
     from podwire.emulator.net.topology import Interface, Machine
 
@@ -99,16 +100,10 @@ def _failed(
 def state_consequence(fabric: Fabric, obstacle: Obstacle) -> None:
     """Make the cause of a failed router, link or session say what it does to the traffic now."""
     groups = fabric.groups()
-    severed: list[tuple[str, str]] = []
-    protocols: set[str] = set()
-    is_needed = False
-    for source, target, ip in fabric.address_pairs():
-        is_needed = True
-        walk = fabric.walk(source, ip)
-        protocols |= {route["protocol"] for each, route in walk.hits if each is obstacle}
-        is_lost = bool(walk.hits or walk.dead_ends)
-        if is_lost and any(each is obstacle for each in fabric.cut_set(source, target.name)):
-            severed.append((source, target.name))
+    paths = {pair: fabric.path(*pair) for pair in permutations(groups, 2)}
+    routed = [pair for pair, path in paths.items() if path[1:]]
+    severed = [pair for pair in routed if _is_severed(fabric, obstacle, paths[pair])]
+    protocols = fabric.routed_into(obstacle) if routed else set()
     if severed:
         near, far = next(sides(severed))
         sources = [name for each in near for name in groups[each]]
@@ -118,11 +113,20 @@ def state_consequence(fabric: Fabric, obstacle: Obstacle) -> None:
         consequence = "the flows that hash to it are lost until BGP's hold time ends"
     elif protocols:
         consequence = "the flows that static routes still send there are lost"
-    elif is_needed and obstacle.is_physical and _has_detour(fabric, obstacle):
+    elif routed and obstacle.is_physical and _has_detour(fabric, obstacle):
         consequence = "traffic takes the remaining paths, with less capacity and redundancy"
     else:
         return
     obstacle.finding = causing(obstacle.finding, consequence)
+
+
+def _is_severed(fabric: Fabric, obstacle: Obstacle, path: Sequence[Crossing]) -> bool:
+    source, target = path[0].near, path[-1].far
+    if not any(each is obstacle for each in fabric.cut_set(source, target)):
+        return False
+    # Routes can outlast their session.
+    ip = address_of(fabric.topology.by_name[target])
+    return Breaks.PODS in obstacle.breaks or not all(fabric.lookup(x.near, ip) for x in path)
 
 
 def _has_detour(fabric: Fabric, obstacle: Obstacle) -> bool:
@@ -132,4 +136,6 @@ def _has_detour(fabric: Fabric, obstacle: Obstacle) -> bool:
     near, far = min(obstacle.nodes), min(obstacle.peers)
     if near in fabric.routers or far in fabric.routers:
         return not fabric.cut_set(near, far)
-    return not fabric.walk(near, address_of(fabric.topology.by_name[far])).hits
+    routes = fabric.lookup(near, address_of(fabric.topology.by_name[far]))
+    nics = filter(None, (fabric.nic(near, each["device"]) for each in routes))
+    return not any(obstacle.segment in ("", each.segment) for each in nics)

@@ -1,13 +1,11 @@
-"""Follows routing tables from machine to machine, and finds the obstacles on the way."""
+"""Finds the paths between machines through routers, and the obstacles on them."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.obstacle import Breaks
-from podwire.emulator.host.control.wants import FORWARDING_OF
 from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -28,28 +26,6 @@ class Crossing(NamedTuple):
     segment: str
 
 
-class DeadEnd(NamedTuple):
-    """Where a walk ends although the links work; ``path`` has the machines up to there."""
-
-    kind: Literal[
-        "no-route", "discard", "no-gateway", "no-answer", "loop", "not-forwarding", "rp-filter"
-    ]
-    path: tuple[str, ...]
-    # The device on which the packet arrived.
-    device: str = ""
-    route: Route | None = None
-
-
-@dataclass(slots=True)
-class Walk:
-    """All paths that flows from one machine to one address can take."""
-
-    crossings: list[Crossing] = field(default_factory=list)
-    dead_ends: list[DeadEnd] = field(default_factory=list)
-    # The obstacles that some flows run into, each with the route that leads them there.
-    hits: list[tuple[Obstacle, Route]] = field(default_factory=list)
-
-
 class Fabric:
     """The routers, links and routing tables of the evidence, and the obstacles among them."""
 
@@ -58,7 +34,6 @@ class Fabric:
         self.routers = frozenset(each.name for each in self.topology.of_kind("router"))
         self.obstacles: list[Obstacle] = []
         self._tables: dict[str, dict[int, dict[int, list[Route]]]] = {}
-        self._walks: dict[tuple[str, int], Walk] = {}
         self._cuts: dict[tuple[str, str, bool], list[Obstacle]] = {}
         self._routers_on = {
             name: [port for port in ports if port.machine.name in self.routers]
@@ -68,7 +43,6 @@ class Fabric:
     def add(self, obstacles: Sequence[Obstacle]) -> None:
         """Take these obstacles into account."""
         self.obstacles += (e for e in obstacles if e.breaks & (Breaks.PODS | Breaks.ROUTES))
-        self._walks.clear()
         self._cuts.clear()
 
     # The topology
@@ -168,119 +142,28 @@ class Fabric:
                 return found
         return []
 
-    def walk(self, source: str, ip: int) -> Walk:
-        """Follow every next hop from a machine to an address."""
-        if (source, ip) not in self._walks:
-            walk = self._walks[source, ip] = Walk()
-            self._visit(walk, (source,), "", ip, set())
-        return self._walks[source, ip]
-
-    def _visit(
-        self, walk: Walk, path: tuple[str, ...], device: str, ip: int, seen: set[str]
-    ) -> None:
-        name = path[-1]
-        if name not in self.evidence.nodes or name in self.evidence.starting:
-            return
-        is_own = ip in self.topology.by_name[name].addresses
-        if device and (refusal := self._refusal(path, device, is_own)):
-            walk.dead_ends.append(refusal)
-            return
-        if is_own or name in seen:
-            return
-        seen.add(name)
-        routes = self.lookup(name, ip)
-        if device and (not routes or routes[0]["type"] != "unicast"):
-            route = routes[0] if routes else None
-            walk.dead_ends.append(DeadEnd("discard" if route else "no-route", path, device, route))
-        for route in routes:
-            if (nic := self.nic(name, route["device"])) is None:
-                continue
-            far = self.neighbour(nic, parse_address(route["via"]) if route["via"] else ip)
-            if not far:
-                if device and route["via"] and route["via"] not in self.evidence.owners:
-                    walk.dead_ends.append(DeadEnd("no-gateway", path, device, route))
-                elif device and not route["via"]:
-                    walk.dead_ends.append(DeadEnd("no-answer", path, device, route))
-                continue
-            crossing = Crossing(name, far, nic.segment)
-            walk.crossings.append(crossing)
-            if obstacle := self.blocking(crossing):
-                walk.hits.append((obstacle, route))
-            elif far in path and far in self.routers:
-                walk.dead_ends.append(DeadEnd("loop", (*path, far), device, route))
-            elif far in self.routers:
-                entry = next(each for each in self.nics(far) if each.segment == nic.segment)
-                self._visit(walk, (*path, far), entry.name, ip, seen)
-
-    def _refusal(self, path: tuple[str, ...], device: str, is_own: bool) -> DeadEnd | None:
-        """Apply a router's sysctls to a packet that arrives on a device."""
-        name, source = path[-1], self.topology.by_name[path[0]]
-        sysctls = self.evidence.nodes[name]["namespaces"][0]["sysctls"]
-        if self.evidence.version == 6:
-            # It has no rp_filter, and only one setting that enables forwarding.
-            is_lost = not is_own and not sysctls.get(FORWARDING_OF[6][0])
-            return DeadEnd("not-forwarding", path, device) if is_lost else None
-        mode = max(sysctls.get(f"net.ipv4.conf.{each}.rp_filter", 0) for each in ("all", device))
-        back = self.lookup(name, address_of(source)) if mode == 1 else []
-        if back and all(each["device"] != device for each in back):
-            return DeadEnd("rp-filter", path, device)
-        forwards = sysctls.get("net.ipv4.ip_forward", 0)
-        if not is_own and not sysctls.get(f"net.ipv4.conf.{device}.forwarding", forwards):
-            return DeadEnd("not-forwarding", path, device)
-        return None
-
-    # Samples
+    def routed_into(self, obstacle: Obstacle) -> set[str]:
+        """Return the protocols of the routes whose next hop is behind a failed link or machine."""
+        found = set()
+        for name in self.evidence.nodes.keys() & {*self.routers, *self.groups()}:
+            for route in self.evidence.nodes[name]["namespaces"][0]["routes"]:
+                if route["via"] and (nic := self.nic(name, route["device"])):
+                    far = self.neighbour(nic, parse_address(route["via"]))
+                    if far and self.blocking(Crossing(name, far, nic.segment)) is obstacle:
+                        found.add(route["protocol"])
+        return found
 
     def groups(self) -> dict[str, list[str]]:
-        """Return the hosts that have the same links, routes and obstacles, by one of them."""
-        named = {name for each in self.obstacles for name in each.nodes | each.peers}
+        """Return the hosts that have the same links and obstacles, by one of them."""
         alike: dict[object, list[str]] = {}
         for host in self.hosts:
-            if host.name in self.evidence.silent or host.name in self.evidence.starting:
-                continue
-            # Hosts that no obstacle names have the same roles in all of them.
-            obstacles = self.obstacles if host.name in named else ()
-            roles = tuple((host.name in e.nodes, host.name in e.peers) for e in obstacles)
-            key = tuple(each.segment for each in host.interfaces), roles
-            static = tuple(address_of(host) in each for each in self._static_prefixes)
-            alike.setdefault((key, static), []).append(host.name)
+            if host.name not in self.evidence.silent and host.name not in self.evidence.starting:
+                roles = tuple((host.name in e.nodes, host.name in e.peers) for e in self.obstacles)
+                key = tuple(each.segment for each in host.interfaces), roles
+                alike.setdefault(key, []).append(host.name)
         known = self.evidence.nodes
         # The first host whose state is known represents its group.
         return {min(names, key=lambda name: name not in known): names for names in alike.values()}
-
-    @cached_property
-    def _static_prefixes(self) -> list[Prefix]:
-        states = (self.evidence.nodes[name] for name in self.routers & self.evidence.nodes.keys())
-        routes = (route for state in states for route in state["namespaces"][0]["routes"])
-        static = {each["dst"] for each in routes if each["protocol"] not in ("bird", "kernel")}
-        return [Prefix.parse_any(each) for each in sorted(static)]
-
-    def address_pairs(self) -> Iterator[tuple[str, Machine, int]]:
-        """Yield a sample of the sources, destinations and addresses that routers should connect."""
-        samples = [self.topology.by_name[name] for name in self.groups()]
-        for source in samples:
-            for target in samples:
-                gateways = (self.topology.by_address.get(ip) for ip in source.gateways)
-                first = next((each.name for each in gateways if each), "")
-                if target is not source and first in self.routers and self._leads_to(first, target):
-                    yield source.name, target, address_of(target)
-
-    def _leads_to(self, router: str, target: Machine) -> bool:
-        """Whether links connect a router with the link of a host's first interface."""
-        gateways = self._routers_on[target.nic.segment]
-        return any(port.machine.name in self._component(router) for port in gateways)
-
-    def _component(self, router: str) -> frozenset[str]:
-        return next(each for each in self._components if router in each)
-
-    @cached_property
-    def _components(self) -> list[frozenset[str]]:
-        found = [frozenset([name]) for name in self.routers]
-        for ports in self._routers_on.values():
-            names = {port.machine.name for port in ports}
-            joined = frozenset(name for each in found if each & names for name in each)
-            found = [each for each in found if not each & names] + [joined]
-        return found
 
 
 def _main_table(routes: Sequence[Route]) -> dict[int, dict[int, list[Route]]]:

@@ -1,77 +1,31 @@
-"""Routers that lack a route, send packets in a circle, or do not forward them."""
+"""Routers that lack a route, have a useless one, or forward packets in a loop."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.text import phrases
-from podwire.emulator.diagnosis.core.datapath import addresses, settings
-from podwire.emulator.diagnosis.core.fabric.paths import address_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
-    Breaks,
     Obstacle,
     listed,
     on_node,
     reported,
 )
 from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.places import place_at
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
-    from podwire.emulator.diagnosis.core.fabric.paths import Crossing, DeadEnd, Fabric
+    from podwire.emulator.diagnosis.core.fabric.paths import Crossing, Fabric
     from podwire.emulator.host.control.node_state import NodeState, Route
     from podwire.emulator.net.topology import Machine
-
-
-def dead_ends(fabric: Fabric) -> Iterator[Obstacle]:
-    """Yield what is wrong with routers' tables and settings, unless an obstacle explains it."""
-    groups = fabric.groups()
-    found: dict[str, tuple[Finding, set[tuple[str, str]]]] = {}
-    for source, target, ip in (*fabric.address_pairs(), *_pod_pairs(fabric)):
-        for end in fabric.walk(source, ip).dead_ends:
-            router = end.path[-1]
-            if end.kind == "no-route" and (
-                root := withdrawn_by(fabric, router, target, ip, source)
-            ):
-                root.add_effects([f"{router} has no route to {_prefix(fabric, target, ip)}."])
-            elif finding := describe(fabric, end, target, ip):
-                _, pairs = found.setdefault(finding.cause, (finding, set()))
-                targets = groups.get(target.name, [target.name])
-                pairs |= {(near, far) for near in groups[source] for far in targets}
-    for router in sorted(fabric.routers - fabric.evidence.starting):
-        if (place := place_at(fabric.evidence, router)) is None:
-            continue
-        for nic in fabric.nics(router):
-            if finding := settings.not_forwarding(place, nic.name, is_router=True):
-                found.setdefault(finding.cause, (finding, set()))
-    for finding, pairs in found.values():
-        yield Obstacle(
-            finding,
-            Breaks.EVERYTHING,
-            frozenset(),
-            lies_between=frozenset(pairs | {(far, near) for near, far in pairs}).__contains__,
-        )
 
 
 def _subnets(state: NodeState) -> list[Prefix]:
     """Return the subnets of a node's pods; a range such as "a-b" has no route."""
     return [Prefix.parse_any(each) for each in state["subnets"] if "-" not in each]
-
-
-def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
-    """Yield the pods' subnets that nodes send to a router without a tunnel."""
-    for source in fabric.groups():
-        for name, state in fabric.evidence.nodes.items():
-            if name == source or name not in fabric.topology.by_name:
-                continue
-            for subnet in _subnets(state)[:1]:
-                routes = fabric.lookup(source, subnet.network + 1)
-                if routes and Prefix.parse_any(routes[0]["dst"]) == subnet:
-                    yield source, fabric.topology.by_name[name], subnet.network + 1
 
 
 def withdrawn_by(
@@ -99,25 +53,6 @@ def withdrawn_by(
         if each.finding.depth is Depth.CONFIGURATION and each.adjoins(source, target.name)
     )
     return next(settings_between, None)
-
-
-def describe(fabric: Fabric, end: DeadEnd, target: Machine, ip: int) -> Finding | None:
-    """Describe where the packets for an address of ``target``, or of its pods, end."""
-    place = place_at(fabric.evidence, end.path[-1])
-    if place is None:
-        return None
-    if end.kind == "no-route":
-        return missing(fabric, place.node, target, ip)
-    if end.kind == "loop":
-        return loop(fabric, end.path[end.path.index(place.node) : -1], target, ip)
-    if end.kind == "not-forwarding":
-        return settings.not_forwarding(place, end.device, is_router=True)
-    if end.kind == "rp-filter":
-        source = format_ip(address_of(fabric.topology.by_name[end.path[0]]))
-        return addresses.reverse_path(place, source, end.device, fabric.evidence)
-    assert end.route is not None
-    is_on_link = end.kind == "no-answer" and end.route["protocol"] == "kernel"
-    return None if is_on_link else useless(place.node, end.route)
 
 
 def useless(router: str, route: Route) -> Finding:
