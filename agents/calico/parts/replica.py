@@ -320,7 +320,7 @@ class Replica:
         mtu = min(x.mtu for end in (name, far) for x in self._tunnels(end) if x.name == device)
         effect = f"{far} does not accept the packets of {name}'s {device}."
         if far not in self._felix:
-            yield Loss("tunnel-to-router", "the tunnel ends at a router, which drops it", effect)
+            yield Loss("tunnel-to-router", "the tunnel ends at the router, which drops it", effect)
         elif ip_version(outer) == 6 and mtu < MIN_MTU:
             yield Loss("mtu", f"the tunnel's MTU is below the {MIN_MTU} that IPv6 needs", effect)
         elif ends[0] != ends[1]:

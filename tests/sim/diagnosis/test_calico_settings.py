@@ -132,7 +132,7 @@ def test_racks(tmp_path: Path) -> None:
         made = create("BGPFilter", "x", exportV4=[harmless, {"action": "Reject"}])
         for fault, *facts in (
             (f"{made} && {patch('bgppeer', 'tor-1', filters=['x'])}", "x has exportV4 rule 2"),
-            (patch("ippool", POOL, ipipMode="Always"), "ipipMode", "ends at a router"),
+            (patch("ippool", POOL, ipipMode="Always"), "ipipMode", "ends at the router"),
             ("kubectl label node node-1 rack=other --overwrite", "node-1 has the label rack"),
             ("calicoctl delete bgppeer tor-1", "BGPPeer tor-1 does not exist"),
             ("podwire exec tor-1 -- birdc disable kernel1", "kernel1 of tor-1's BIRD"),
