@@ -28,7 +28,6 @@ from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
 from podwire.emulator.diagnosis.core.policies.outdated import explain_outdated_policy
-from podwire.emulator.diagnosis.core.policies.ports import check_ports
 from podwire.emulator.diagnosis.core.reach import obstacles, survey
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
@@ -96,7 +95,6 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_gateways,
     check_policies,
     check_addon_policies,
-    check_ports,
     check_blocks,
     check_unapplied,
     check_kernels,

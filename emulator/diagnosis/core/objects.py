@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from difflib import get_close_matches
 from itertools import chain, islice, product
@@ -53,12 +52,6 @@ def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
     # Alone, a name that begins with a dash would be an option.
     target = (f"{kind or 'pod'}/{name}",) if name.startswith("-") else filter(None, (kind, name))
     return Command("kubectl", (*option, *verb.split(), *target, *arguments))
-
-
-def patch_service(service: Object, field: str, value: object) -> Command:
-    """Return the command that sets a field of a Service's spec."""
-    change = json.dumps({"spec": {field: value}}, separators=(",", ":"))
-    return kubectl("patch", service, "service", "-p", change)
 
 
 def patch(obj: Object, kind: str, path: counterfactuals.Path, value: object) -> str:

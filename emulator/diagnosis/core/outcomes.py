@@ -22,7 +22,8 @@ from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import is_intended
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.diagnosis.core.services.pods import is_ready
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
@@ -50,8 +51,12 @@ def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Loss]:
     found: dict[object, Loss] = {}
     for failure in failures:
         view = evidence.of_version(version_of(failure.flow.address))
+        pod = view.pods_by_address.get(failure.flow.address)
+        is_kubelets = (
+            pod and not is_ready(pod) and dig(pod, "status", "hostIP") == failure.flow.source
+        )
         for exchange in failure.exchanges:
-            way = _way_of_failing(exchange)
+            way = _way_of_failing(exchange), failure.flow.address if is_kubelets else ""
             if way in found or len(found) == MAX_LOSSES:
                 continue
             attempt = _attempt(failure, exchange, view)
@@ -110,6 +115,8 @@ def with_outcomes(lost: Iterable[Loss], evidence: Evidence) -> list[Finding]:
             unexplained.setdefault(place, _unexplained(loss, place[0], view))
             continue
         explained.add(place)
+        if cause.kind == FindingKind.POLICY_SERVICE_PORT:
+            cause = replace(cause, kind=FindingKind.POLICY_PORT)
         cause = _as_obstacle(cause, attempt, view)
         same = next((each for each in found if _is_same(cause, each)), None)
         if same is None:

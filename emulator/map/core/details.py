@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import objects
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key
@@ -165,7 +166,7 @@ def _pod(pod: Object, evidence: Evidence) -> list[Json]:
         each["metadata"]["name"]
         for each in evidence.all("Service")
         if each["metadata"]["namespace"] == meta["namespace"]
-        and objects.selects(each["spec"].get("selector") or {}, meta)
+        and service_selects(each["spec"].get("selector"), meta.get("labels"))
     )
     facts = {
         "State": _phase(pod),

@@ -114,7 +114,7 @@ async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> N
     assert (await cluster.trace("client", "both:80", ip_version=4)).delivered
     traced = await cluster.trace("client", "both:80", ip_version=6)
     assert "an IPv4 ipBlock matches no IPv6 address" in traced.cause
-    assert "::/0" in traced.remedy
+    assert '"from":[{"podSelector":{"matchLabels":{"app":"client"}}}]' in traced.remedy
     (found,) = await cluster.diagnose()
     assert "allows ingress from 0.0.0.0/0 but has no IPv6 ipBlock" in found.cause
     more = {**spec, "ingress": [{"from": [{"ipBlock": {"cidr": "::/0"}}]}]}

@@ -102,7 +102,12 @@ async def test_isolating_and_mismatched_policies_with_calico(podwire_cluster: Cl
     await expect(cluster, [policy("out", "client", "egress", DNS, block)], address, "rewritten")
     caller = (await cluster.get("node/node-0"))["status"]["addresses"][0]["address"]
     by_address = ingress({"ipBlock": {"cidr": f"{caller}/32"}})
-    facts = ("node-2 replaced the source", "externalTrafficPolicy Local", "service alt")
+    facts = (
+        "node-2 replaced the source",
+        "kube-proxy",
+        "externalTrafficPolicy Local",
+        "service/alt",
+    )
     await expect(cluster, [by_address], *facts, source="node-0", target="node-2:30080")
 
     rules = [{"action": "Deny", "protocol": "UDP"}, {"action": "Log"}, {"action": "Deny"}]

@@ -6,7 +6,6 @@ import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.emulator.diagnosis.core.dns import names, server
 from podwire.emulator.diagnosis.core.dns.installed import compact
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
@@ -19,7 +18,6 @@ from podwire.emulator.diagnosis.core.objects import (
     machine_of,
     subject,
 )
-from podwire.emulator.diagnosis.core.policies import drops, rules
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.dns.core.checks import full_name
@@ -192,13 +190,12 @@ def shadowed(pod: Object, name: str, service: Object, evidence: Evidence) -> Fin
 
 
 def check_clients(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the resolvers that miss Services, and the policies that forget DNS."""
+    """Yield the resolvers that miss Services."""
     samples = {namespace_of(each): each for each in evidence.all("Service")}
     for resolver in distinct_resolvers(evidence):
         space = resolver["namespace"]
         if (pod := evidence.get("Pod", resolver["pods"][0], space)) is not None:
             yield from filter(None, _of_resolver(pod, resolver, samples.get(space), evidence))
-    yield from {each.subject: each for each in _dropped_queries(evidence)}.values()
 
 
 def _of_resolver(
@@ -231,27 +228,3 @@ def _of_resolver(
                 is_chosen = _policy_of(pod) == "None" or each != name
                 yield replace(found, is_note=is_chosen and not is_edited)
                 return
-
-
-def _allows_pods(policy: Object) -> bool:
-    peers = (peer for rule in items(policy, "spec", "egress") for peer in items(rule, "to"))
-    return any("podSelector" in peer for peer in peers)
-
-
-def _dropped_queries(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the policies that let a pod connect to others, but not look up their names."""
-    service = server.dns_service(evidence)
-    if service is None or not any(each["enforces_policies"] for each in evidence.nodes.values()):
-        return
-    ends = [
-        drops.end_at(each.ip, server.PORT, evidence)
-        for each in endpoints_of(service, None, evidence)
-    ]
-    denied: dict[int, Flow] = {}
-    for address, pod in evidence.pods_by_address.items():
-        flows = [Flow("egress", "udp", drops.end_at(address, 0, evidence), each) for each in ends]
-        policies = [*filter(_allows_pods, rules.policies_of(pod, "egress", evidence))]
-        is_suspect = flows and policies and _policy_of(pod).startswith("ClusterFirst")
-        if is_suspect and not any(drops.is_allowed(each, evidence) for each in flows):
-            denied.setdefault(id(policies[0]), flows[0])
-    yield from (drops.why_denied(each, evidence) for each in denied.values())

@@ -13,7 +13,7 @@ from podwire.emulator.diagnosis.core.objects import (
     kubectl,
     label,
     listed,
-    patch_service,
+    patch,
     services_named,
     show,
     similar,
@@ -162,7 +162,9 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
         full = full_name(name.service, name.namespace, name.host)
         why = "search domains do not apply to an alias"
         return _alias(
-            service, why, f"Use the full name: {patch_service(service, 'externalName', full)}"
+            service,
+            why,
+            f"Use the full name: {patch(service, 'service', ('spec', 'externalName'), full)}",
         )
     return None
 

@@ -23,6 +23,7 @@ from podwire.emulator.diagnosis.core.services.ingresses import (
     is_controller,
     why_no_address,
     why_request_failed,
+    why_tls_is_used,
 )
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 
@@ -178,6 +179,10 @@ def _no_owner(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Findi
 
 def _of_response(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Finding | None:
     target = attempt.destination
+    if exchange.tls_reason == "WRONG_VERSION_NUMBER":
+        is_proxy = is_controller(evidence.pods_by_address.get(attempt.client.ip))
+        service = _named_service(attempt, evidence)
+        return why_tls_is_used(service, evidence) if is_proxy and service else None
     receivers = (evidence.pods_by_address.get(_receiver(each)[0]) for each in attempt.exchanges)
     if target.kind == "Ingress" or any(map(is_controller, receivers)):
         return why_request_failed(target.host, target.path, exchange.http_status, evidence)

@@ -13,12 +13,13 @@ from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     label,
     listed,
-    patch_service,
+    patch,
 )
 from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.policies.rules import (
     DNS_PORT,
+    allows_pods,
     is_cluster_dns,
     policies_of,
     ruling_of,
@@ -29,6 +30,8 @@ from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.networkpolicy.core.flows import Direction, Ruling
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
@@ -69,8 +72,23 @@ def explain_drop(attempt: Attempt, evidence: Evidence) -> Finding | None:
         # If the policies allow it, the kernel's rules are out of date, which is not their fault.
         if flow is not None and not is_allowed(flow, evidence):
             found = _translation(attempt, exchange, flow, evidence)
-            return found or why_denied(flow, evidence, _service(exchange, flow, evidence))
+            return found or why_denied(
+                flow,
+                evidence,
+                _service(exchange, flow, evidence),
+                _queries(attempt, exchange, flow, evidence),
+            )
     return None
+
+
+def _queries(attempt: Attempt, exchange: Exchange, flow: Flow, evidence: Evidence) -> list[Flow]:
+    """Return the DNS query that a client needs for a flow, if its policies deny that too."""
+    dns = evidence.get("Service", "kube-dns", "kube-system")
+    if flow.direction == "ingress" or not dns or attempt.destination.host == exchange.address:
+        return []
+    ends = (end_at(each.ip, DNS_PORT, evidence) for each in endpoints_of(dns, None, evidence)[:1])
+    queries = (flow._replace(protocol="udp", destination=each) for each in ends)
+    return [each for each in queries if not is_allowed(each, evidence)]
 
 
 def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
@@ -89,8 +107,12 @@ def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
 def _need(flow: Flow, evidence: Evidence) -> str:
     """Return what the cluster itself needs a flow for, or ""."""
     source, end = flow.source, flow.destination
-    if flow.direction == "ingress" and source.pod and end.port == DNS_PORT and is_cluster_dns(end):
-        return "All pods need cluster DNS"
+    if source.pod and end.port == DNS_PORT and is_cluster_dns(end):
+        if flow.direction == "ingress":
+            return "All pods need cluster DNS"
+        uses_it = source.pod["spec"].get("dnsPolicy", "ClusterFirst").startswith("ClusterFirst")
+        if uses_it and any(map(allows_pods, policies_of(dict(source.pod), "egress", evidence))):
+            return f"Pod {source.name} needs DNS to find the pods to which it may connect"
     is_proxy = is_controller(dict(source.pod or {}))
     if is_proxy and (service := backend_at(end.ip, end.port, evidence)):
         return f"An Ingress sends its requests to Service {label(service)}"
@@ -128,8 +150,13 @@ def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
     return None
 
 
-def why_denied(flow: Flow, evidence: Evidence, service: Object | None = None) -> Finding:
-    """Name the policy that denies a flow, or the one that comes closest to allowing it."""
+def why_denied(
+    flow: Flow, evidence: Evidence, service: Object | None = None, also: Sequence[Flow] = ()
+) -> Finding:
+    """Name the policy that denies a flow, or the one that comes closest to allowing it.
+
+    The remedy admits the flow to all pods of its ``service``, and the flows of ``also``.
+    """
     found = rulings(flow, evidence)
     own, peer, word = flow.own.name, flow.peer.name, flow.preposition
     is_dns = flow.destination.port == DNS_PORT
@@ -144,7 +171,7 @@ def why_denied(flow: Flow, evidence: Evidence, service: Object | None = None) ->
     closest = _closest(found)
     others = [each.name for each in found if each is not closest]
     rest = f" (no rule of {listed(others)} matches either)" if others else ""
-    remedy = _remedy(flow, closest, service, evidence)
+    remedy = _remedy([flow, *also], closest, service, evidence)
     if is_dns:
         cause = (
             f"{closest} drops the DNS queries of {flow.source.name}: it isolates {own}, and no "
@@ -162,12 +189,12 @@ def why_denied(flow: Flow, evidence: Evidence, service: Object | None = None) ->
     return _finding(FindingKind.POLICY_MISMATCH, closest, cause, remedy)
 
 
-def _remedy(flow: Flow, closest: Ruling, service: Object | None, evidence: Evidence) -> str:
-    need = _need(flow, evidence)
+def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
+    need = _need(flows[0], evidence)
     lead = f"{need}, so" if need else "The policy may be intended; if not,"
-    if command := admit(flow, closest, service, evidence):
+    if command := admit(flows, closest, service, evidence):
         return f"{lead} admit only this traffic: {command}"
-    return f"{lead} add a rule that admits only {flow.source.name}; see: {closest.show_command}"
+    return f"{lead} add a rule for only this client and port; see: {closest.show_command}"
 
 
 def _closest(found: list[Ruling]) -> Ruling:
@@ -218,7 +245,7 @@ def _translation(
         )
     else:
         return None
-    remedy = _remedy(flow, ruling, _service(exchange, flow, evidence), evidence)
+    remedy = _remedy([flow], ruling, _service(exchange, flow, evidence), evidence)
     return _finding(kind, ruling, cause, remedy)
 
 
@@ -243,6 +270,6 @@ def _masquerade(
         cause += f", as Service {label(service)} has externalTrafficPolicy Cluster"
         remedy = (
             "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
-            f"a pod: {patch_service(service, 'externalTrafficPolicy', 'Local')}"
+            f"a pod: {patch(service, 'service', ('spec', 'externalTrafficPolicy'), 'Local')}"
         )
     return _finding(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)

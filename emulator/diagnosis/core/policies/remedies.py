@@ -15,6 +15,8 @@ from podwire.emulator.diagnosis.core.services.addresses import node_at
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.networkpolicy.core.flows import End, Flow, Ruling
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
@@ -35,41 +37,56 @@ def _selector(end: End, evidence: Evidence) -> Object | None:
     return {"matchLabels": labels} if is_specific else None
 
 
-def admit(flow: Flow, closest: Ruling, service: Object | None, evidence: Evidence) -> str:
-    """Return the command that admits a flow, also to the other pods of its ``service``; or ""."""
-    client, server = _selector(flow.source, evidence), _selector(flow.destination, evidence)
-    if service and service["spec"].get("selector") and flow.destination.pod:
-        server = {"matchLabels": service["spec"]["selector"]}
-    own, other = (server, client) if flow.direction == "ingress" else (client, server)
-    port, peer = flow.destination.port, flow.peer
+def admit(
+    flows: Sequence[Flow], closest: Ruling, service: Object | None, evidence: Evidence
+) -> str:
+    """Return the command that admits flows of one pod, or "".
+
+    The first one stands for all pods of its ``service``.
+    """
+    first = flows[0]
+    client, server = _selector(first.source, evidence), _selector(first.destination, evidence)
+    if first.destination.pod and (labels := dig(service, "spec", "selector")):
+        server = {"matchLabels": labels}
+    own, other = (server, client) if first.direction == "ingress" else (client, server)
+    rules = [_rule(first, other, evidence)]
+    rules += (_rule(each, _selector(each.peer, evidence), evidence) for each in flows[1:])
+    return _with_rules(first, own, rules, closest, evidence) if own and all(rules) else ""
+
+
+def _rule(flow: Flow, pods: Object | None, evidence: Evidence) -> Object:
+    """Return the rule for a flow, whose peer has the selector ``pods``; empty if there is none."""
+    port, peer, is_ingress = flow.destination.port, flow.peer, flow.direction == "ingress"
     protocols = ("UDP", "TCP") if port == DNS_PORT else (flow.protocol.upper(),)
     rule: Object = {"ports": [{"protocol": each, "port": port} for each in protocols]}
-    if flow.direction == "ingress" and port == DNS_PORT and is_cluster_dns(flow.own):
-        pass  # it serves every client
-    elif other:
-        space = {"matchLabels": {"kubernetes.io/metadata.name": peer.namespace}}
-        where = {} if peer.namespace == flow.own.namespace else {"namespaceSelector": space}
-        rule[flow.preposition] = [{"podSelector": other, **where}]
-    elif peer.pod or (flow.direction == "ingress" and node_at(peer.ip, evidence)):
-        return ""  # other clients have the same labels, or are masqueraded to this address
-    else:
-        rule[flow.preposition] = [{"ipBlock": {"cidr": host_prefix(peer.ip)}}]
-    return _with_rule(flow, own, rule, closest, evidence) if own and port else ""
+    if is_ingress and port == DNS_PORT and is_cluster_dns(flow.own):
+        return rule  # it serves every client
+    # Other clients can have the same labels, or be masqueraded to the address of a node.
+    if not port or (peer.pod and not pods) or (is_ingress and node_at(peer.ip, evidence)):
+        return {}
+    entry: Object = {"podSelector": pods} if pods else {"ipBlock": {"cidr": host_prefix(peer.ip)}}
+    if pods and peer.namespace != flow.own.namespace:
+        entry["namespaceSelector"] = {
+            "matchLabels": {"kubernetes.io/metadata.name": peer.namespace}
+        }
+    return {flow.preposition: [entry], **rule}
 
 
-def _with_rule(flow: Flow, own: Object, rule: Object, closest: Ruling, evidence: Evidence) -> str:
-    """Add a rule to the closest policy, or create one if that is also for other pods."""
+def _with_rules(
+    flow: Flow, own: Object, rules: list[Object], closest: Ruling, evidence: Evidence
+) -> str:
+    """Add rules to the closest policy, or create one if that is also for other pods."""
     direction, namespace = flow.direction, flow.own.namespace
-    spec = {"podSelector": own, "policyTypes": [direction.capitalize()], direction: [rule]}
+    spec = {"podSelector": own, "policyTypes": [direction.capitalize()], direction: rules}
     ends = re.sub("[^a-z0-9]+", "-", f"allow-{flow.source.name}-to-{flow.destination.name}")
     name = f"{ends[:_MAX_NAME_CHARACTERS]}-{flow.destination.port}-{flow.protocol}-{direction}"
     new = {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
     policy = evidence.get(closest.kind, closest.name, closest.namespace)
     selector = dig(policy, "spec", "podSelector")
     pods = selected("Pod", namespace, selector, evidence)
-    if policy and selector and all(selects(new, each) for each in pods):
-        if items(policy, "spec", direction):
-            return patch(policy, "networkpolicy", ("spec", direction, "-"), rule)
-        return patch(policy, "networkpolicy", ("spec", direction), [rule])
-    new = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", **new}
-    return f"{Command('echo', (json.dumps(new, separators=(',', ':')),))} | kubectl create -f -"
+    if not (policy and selector and all(selects(new, each) for each in pods)):
+        new = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", **new}
+        return f"{Command('echo', (json.dumps(new, separators=(',', ':')),))} | kubectl create -f -"
+    if not items(policy, "spec", direction):
+        return patch(policy, "networkpolicy", ("spec", direction), rules)
+    return " && ".join(patch(policy, "networkpolicy", ("spec", direction, "-"), e) for e in rules)

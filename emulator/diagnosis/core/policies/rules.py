@@ -83,6 +83,12 @@ def policies_of(pod: Object, direction: str, evidence: Evidence) -> list[Object]
     return [each for each in found if direction in directions(each) and selects(each, pod)]
 
 
+def allows_pods(policy: Object) -> bool:
+    """Whether a policy lets its pods connect to some others."""
+    peers = (peer for rule in items(policy, "spec", "egress") for peer in items(rule, "to"))
+    return any("podSelector" in peer for peer in peers)
+
+
 def is_cluster_dns(end: End) -> bool:
     """Whether a flow's end is a pod of cluster DNS."""
     return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")

@@ -15,7 +15,7 @@ from podwire.emulator.diagnosis.core.objects import (
     label,
     listed,
     machine_of,
-    patch_service,
+    patch,
     ports_of,
     protocol_of,
     selected_pods,
@@ -194,8 +194,8 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
             f"Nothing listens on port {number} of {node}; Service {label(service)} has that port, "
             "but no node port"
         )
-        patch = patch_service(service, "type", "NodePort")
-        remedy = f"Use its ClusterIP, or: {patch}"
+        command = patch(service, "service", ("spec", "type"), "NodePort")
+        remedy = f"Use its ClusterIP, or: {command}"
         return about_service(FindingKind.NODE_PORT, service, cause, remedy)
     return _unused_node_port(exchange, ports) if number in evidence.node_ports else None
 

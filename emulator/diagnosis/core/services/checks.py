@@ -16,12 +16,13 @@ from podwire.emulator.diagnosis.core.objects import (
     selected_pods,
     subject,
 )
+from podwire.emulator.diagnosis.core.selectors import selected
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.ingresses import (
+    backend_mismatch,
     class_problem,
     is_needed,
-    missing_backend,
     routes_of,
 )
 from podwire.emulator.diagnosis.core.services.listeners import (
@@ -32,7 +33,7 @@ from podwire.emulator.diagnosis.core.services.listeners import (
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.objects import items, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -42,8 +43,8 @@ if TYPE_CHECKING:
 # The checks of the DNS layer cover this Service and its pods.
 _CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
 _REFUSALS_AT_START: Final = 3
-# A Service may be without endpoints on purpose, unless an Ingress needs it.
-_VALID: Final = (
+_OF_SELECTORS: Final = (FindingKind.SELECTOR_MISMATCH, FindingKind.SELECTOR_NAMESPACE)
+_IDLE: Final = (
     FindingKind.SCALED_TO_ZERO,
     FindingKind.NO_SELECTOR,
     FindingKind.NO_MATCHING_NODE,
@@ -71,9 +72,7 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
             dns_pods = {subject("Pod", pod) for pod in selected_pods(service, evidence)}
         else:
             for each in filter(None, _of_service(service, evidence)):
-                yield replace(
-                    each, is_note=each.kind in _VALID and not is_needed(service, evidence)
-                )
+                yield replace(each, is_note=_is_valid(each, service, evidence))
     for pod in evidence.all("Pod"):
         problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
         if problem and not (
@@ -82,7 +81,15 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
             yield problem
     for ingress in evidence.all("Ingress"):
         yield class_problem(ingress, evidence)
-        yield from (missing_backend(each, evidence) for each in routes_of(ingress))
+        yield from (backend_mismatch(each, evidence) for each in routes_of(ingress))
+
+
+def _is_valid(found: Finding, service: Object, evidence: Evidence) -> bool:
+    """Whether a Service may lack endpoints on purpose; not if an Ingress needs it."""
+    selector = {"matchLabels": service["spec"].get("selector")}
+    jobs = selected("CronJob", namespace_of(service), selector, evidence)
+    is_idle = found.kind in _IDLE or (found.kind in _OF_SELECTORS and any(jobs))
+    return is_idle and not is_needed(service, evidence)
 
 
 def _is_warming_up(pod: Object, evidence: Evidence) -> bool:

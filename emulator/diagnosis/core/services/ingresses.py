@@ -12,12 +12,14 @@ from podwire.emulator.diagnosis.core.finding import (
     with_effect,
 )
 from podwire.emulator.diagnosis.core.objects import (
+    container_ports,
     endpoints_of,
     external_addresses,
     label,
     listed,
     patch,
     ports_of,
+    selected_pods,
     services_named,
     show,
     similar,
@@ -31,7 +33,12 @@ from podwire.emulator.diagnosis.core.services.sockets import is_closed
 from podwire.emulator.diagnosis.core.services.traffic import pending_load_balancer
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
-from podwire.emulator.userland.ingress.core.rules import CLASS_ANNOTATION, DEFAULT_CLASS, options_of
+from podwire.emulator.userland.ingress.core.rules import (
+    CLASS_ANNOTATION,
+    DEFAULT_CLASS,
+    PREFIX,
+    options_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,6 +48,7 @@ if TYPE_CHECKING:
 
 _CONTROLLER: Final = "k8s.io/ingress-nginx"
 _CONTROLLER_COMMAND: Final = "/nginx-ingress-controller"
+_PROTOCOL: Final = "backend-protocol"
 _GATEWAY_ERRORS: Final = (502, 503, 504)
 
 
@@ -151,7 +159,8 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         why = f"its class {wanted} does not exist"
     cause = f"No controller serves Ingress {label(ingress)}: {why}"
     cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
-    choice = similar(wanted or "", known) or (known[0] if len(known) == 1 else "")
+    is_one_controller = len({dig(each, "spec", "controller") for each in classes}) == 1
+    choice = similar(wanted or "", known) or (known[0] if is_one_controller else "")
     remedy = f"Set ingressClassName to {choice}" if choice else "Name the class of a controller"
     path = "spec", "ingressClassName"
     return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy, path, choice)
@@ -196,10 +205,48 @@ def _existing_backend(route: Route, evidence: Evidence) -> tuple[Object, Object]
     return next(((service, each) for each in ports), None)
 
 
-def missing_backend(route: Route, evidence: Evidence) -> Finding | None:
+def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
+    """Explain that a route's backend does not exist, or declares another protocol."""
+    if (backend := _existing_backend(route, evidence)) is None:
+        return _missing_backend(route, evidence)
+    service, port = backend
+    if not _uses_tls(route):
+        return None
+    declared = (e for pod in selected_pods(service, evidence)[:1] for e in container_ports(pod))
+    target = port.get("targetPort")
+    names = [e.get("name") for e in declared if target in (e.get("name"), e["containerPort"])]
+    is_plain = "http" in (port.get("appProtocol"), *names)
+    return (
+        _plain(route, f"port {port['port']} of Service {label(service)} is declared as http")
+        if is_plain
+        else None
+    )
+
+
+def _uses_tls(route: Route) -> bool:
+    return options_of(route.ingress).get(_PROTOCOL, "").upper() == "HTTPS"
+
+
+def _plain(route: Route, why: str) -> Finding:
+    cause = (
+        f"Ingress {label(route.ingress)} has the annotation {PREFIX}{_PROTOCOL}: HTTPS, but {why}"
+    )
+    path = "metadata", "annotations", PREFIX + _PROTOCOL
+    return _about(FindingKind.INGRESS_BACKEND, route.ingress, cause, "Use plain HTTP", path, "HTTP")
+
+
+def why_tls_is_used(service: Object, evidence: Evidence) -> Finding | None:
+    """Explain why the controller starts TLS with a Service that replies in plain text."""
+    for route in (route for each in evidence.all("Ingress") for route in routes_of(each)):
+        if _uses_tls(route) and service in (_existing_backend(route, evidence) or ()):
+            return _plain(route, f"Service {label(service)} replies in plain text")
+    return None
+
+
+def _missing_backend(route: Route, evidence: Evidence) -> Finding | None:
     """Explain that a route's Service, or the port of that Service, does not exist."""
     ingress, wanted = route.ingress, route.backend.get("service")
-    if not wanted or _existing_backend(route, evidence):
+    if not wanted:
         return None
     name, namespace, kind = wanted["name"], namespace_of(ingress), FindingKind.INGRESS_BACKEND
     service = evidence.get("Service", name, namespace)
@@ -229,7 +276,7 @@ def missing_backend(route: Route, evidence: Evidence) -> Finding | None:
 
 def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
     if (backend := _existing_backend(route, evidence)) is None:
-        return missing_backend(route, evidence)
+        return _missing_backend(route, evidence)
     service, port = backend
     found = why_no_endpoints(service, evidence, port)
     for each in endpoints_of(service, port, evidence):

@@ -9,12 +9,11 @@ from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
     label,
-    patch_service,
+    patch,
 )
 from podwire.emulator.kube.client.meta import service_versions
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.commands import Command
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
@@ -66,5 +65,5 @@ def endpoints_of_other_family(service: Object, evidence: Evidence) -> Finding | 
     return about_service(FindingKind.ENDPOINTS_FAMILY, service, cause, remedy)
 
 
-def _set_policy(service: Object, policy: str) -> Command:
-    return patch_service(service, "ipFamilyPolicy", policy)
+def _set_policy(service: Object, policy: str) -> str:
+    return patch(service, "service", ("spec", "ipFamilyPolicy"), policy)

@@ -58,7 +58,7 @@ def _own_ports(pod: Object, protocol: str, evidence: Evidence) -> set[int]:
 
 def _target(pod: Object, port: Object) -> int | str:
     numbers = {name: each for each, name in _declared(pod, protocol_of(port)).items()}
-    target: int | str = port.get("targetPort", port["port"])
+    target: int | str = port.get("targetPort") or port["port"]
     return numbers.get(str(target), target)
 
 
@@ -71,9 +71,9 @@ def server_ports(service: Object, port: Object, pod: Object, evidence: Evidence)
     """Return the ports of a pod for which a Service's port can be meant."""
     protocol = protocol_of(port)
     declared = _declared(pod, protocol)
-    used = {_target(pod, each) for each in ports_of(service) if protocol_of(each) == protocol}
-    free = _own_ports(pod, protocol, evidence) - used
-    if _target(pod, port) in declared:
-        free -= {*declared}  # the pod declares them for other purposes
+    others = (e for e in ports_of(service) if e is not port and protocol_of(e) == protocol)
+    free = _own_ports(pod, protocol, evidence) - {_target(pod, each) for each in others}
+    if _target(pod, port) in declared.keys() - free:
+        free -= {*declared}  # that server is down, and these ports have other purposes
     named = {each for each in free if declared.get(each) == port.get("name", "-")}
     return sorted(named or free)
