@@ -178,7 +178,7 @@ def _in_layer_2(
     """Elect one of the most preferred nodes that have a selected interface on the right link."""
     scores: dict[str, int] = {}
     limits: dict[str, list[str]] = {}
-    links = Links(topology, ip)
+    links = _Links(topology, ip)
     for name, (labels, address, _) in nodes.items():
         own = [each for each in advertisements if each.scope.has_node(labels)]
         usable = links.usable(address)
@@ -196,7 +196,7 @@ def _in_layer_2(
     return Verdict(announcement(node, limits.get(node, ())), SUCCESS)
 
 
-class Links:
+class _Links:
     """Finds the interfaces on which nodes can receive ARP requests for an address."""
 
     def __init__(self, topology: Topology | None, ip: int) -> None:

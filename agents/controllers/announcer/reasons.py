@@ -8,16 +8,22 @@ from podwire.agents.controllers.announcer.core import (
     NO_SESSIONS,
     SUCCESS,
     Cluster,
-    Links,
     candidate_of,
     decide,
 )
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.announcements import announced_condition, announcing_node
+from podwire.emulator.kube.client.announcements import (
+    ADD_POOL,
+    SEE_DIAGNOSE,
+    addresses_of,
+    announced_condition,
+    announcing_node,
+    uses_bgp,
+)
 from podwire.emulator.kube.client.meta import labels_of
-from podwire.emulator.kube.counterfactuals import create, named, without_fields
+from podwire.emulator.kube.counterfactuals import create, named, subject_of, without_fields
 from podwire.emulator.kube.metallb import advertising, kinds
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import ranges_of, read_config
@@ -34,6 +40,10 @@ if TYPE_CHECKING:
 # no-export, no-advertise and no-export-subconfed (RFC 1997) keep a route at the first router.
 _CONFINING: Final = {(65535, 65281), (65535, 65282), (65535, 65283)}
 _KIND: Final = "not-announced"
+_LEARNED: Final = 2
+_LIST: Final = ("kubectl", "get", "l2advertisements,bgpadvertisements", "-A", "-o", "yaml")
+# A remedy has commands for so many clients.
+MAX_CLIENTS: Final = 4
 
 
 class Inputs(NamedTuple):
@@ -52,15 +62,51 @@ class Inputs(NamedTuple):
         return read_config(self.objects, Defaults.of(self.settings["pools"], self.settings["mode"]))
 
 
-def why_unannounced(inputs: Inputs, machine: str) -> Reason | None:
-    """Return the setting as a clause; ``machine`` is a node on which kubectl can run."""
-    actual = _progress(inputs)
-    found = (why for changed, why in _changes(inputs, machine) if _progress(changed) > actual)
-    if reason := _node_label(inputs, actual) or next(found, None):
-        return reason
-    # The right range does not follow from the state.
-    pool = _pool(inputs) if announcing_node(inputs.service) else None
-    return Reason(_KIND, ranges_of(pool), "") if pool else None
+def why_unannounced(inputs: Inputs) -> Reason | None:
+    """Return why clients do not learn an address; None if MetalLB gives them no cause."""
+    service, actual = inputs.service, _progress(inputs)
+    if actual == _LEARNED or not (symptom := _symptom(inputs)):
+        return None
+    fixes = (why for changed, why in _changes(inputs) if _progress(changed) > actual)
+    if fix := _node_label(inputs, actual) or next(fixes, None):
+        symptom = fix._replace(kind=symptom.kind, cause=f"{symptom.cause}; {fix.cause}")
+    return symptom._replace(cause=f"{symptom.cause}.", subject=subject_of("Service", service))
+
+
+def _symptom(inputs: Inputs) -> Reason | None:
+    """Describe the condition, with the remedy for the case that no single field helps."""
+    service, condition = inputs.service, announced_condition(inputs.service)
+    if condition.get("reason") in (None, "NoEndpoints"):
+        return None
+    address = f"{named('Service', service)}'s address {addresses_of(service)[0]}"
+    message = condition["message"].removesuffix(f"; {SEE_DIAGNOSE}")
+    if (owner := announcing_node(service)) and not uses_bgp(service):
+        return _off_link(inputs, f"{owner} announces {address} by ARP or NDP (layer 2)")
+    if condition["status"] == "True" and _count_confined(inputs.config):
+        cause = f"The route to {address} ends at the first router (no-advertise or no-export)"
+        return Reason("route-missing", cause, "Remove these communities", [_LIST])
+    cause = f"No node announces {address}{' by BGP' if owner else ''} ({message})"
+    if setting := message.partition(ADD_POOL)[2]:
+        return Reason(_KIND, cause, f"Add the pool's range to {setting}.")
+    if condition["status"] == "True" and not owner:
+        return None
+    remedy = "Make an advertisement select the pool and a node with an interface or a BGPPeer"
+    return Reason(_KIND, cause, remedy, [_LIST])
+
+
+def _off_link(inputs: Inputs, announced: str) -> Reason:
+    cause = f"{announced}, which reaches only its own link, and the address is outside its subnet"
+    cause += f"; {ranges_of(pool)}" if (pool := _pool(inputs)) else ""
+    remedy = "Take the address from the subnet of the nodes, or "
+    if inputs.topology.is_routed:
+        remedy += "announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement)."
+        return Reason("layer-2-behind-router", cause, remedy)
+    routes = [
+        ("podwire", "exec", each.name, "--", "ip", "route", "replace", ip, "dev", each.nic.name)
+        for each in inputs.topology.of_kind("client")[:MAX_CLIENTS]
+        for ip in addresses_of(inputs.service)
+    ]
+    return Reason("layer-2-behind-router", cause, f"{remedy}put it on the clients' link", routes)
 
 
 def _pool(inputs: Inputs) -> Object | None:
@@ -70,12 +116,13 @@ def _pool(inputs: Inputs) -> Object | None:
 
 
 def _progress(inputs: Inputs) -> int:
-    """Return 2 if clients can learn the address, 1 if only a session is missing, otherwise 0."""
+    """Return _LEARNED if clients learn the address, 1 if only a session is missing, or 0."""
     service, topology = inputs.service, inputs.topology
     config, is_delegated = inputs.config, inputs.settings["is_delegated"]
     if (found := advertising.pool_address(config, service)) is None:
         return 0
-    is_heard = not topology.is_routed or Links(topology, found[1]).segment
+    nics = (nic for each in topology.of_kind("node") for nic in each.interfaces)
+    is_heard = any(found[1] in each.subnet for nic in nics for each in nic.addresses)
     passed_on = tuple(each for each in config.bgp if not _is_confined(config, each))
     # The pod network's ranges include the address if only the nodes were missing.
     is_covered = is_delegated and announced_condition(service).get("reason") == "NoNodes"
@@ -87,7 +134,7 @@ def _progress(inputs: Inputs) -> int:
         ranges=(Prefix.single(found[1]),) if is_covered else (),
     )
     results = {x.reason for x in decide(service, advertising.serving_nodes(inputs.slices), cluster)}
-    return 2 if SUCCESS in results else int(NO_SESSIONS in results)
+    return _LEARNED if SUCCESS in results else int(NO_SESSIONS in results)
 
 
 def _is_confined(config: Config, advertisement: BgpAdvertisement) -> bool:
@@ -115,15 +162,11 @@ def _node_label(inputs: Inputs, actual: int) -> Reason | None:
     return Reason(_KIND, cause, "Remove that label", [command])
 
 
-def _changes(inputs: Inputs, machine: str) -> Iterator[tuple[Inputs, Reason]]:
+def _changes(inputs: Inputs) -> Iterator[tuple[Inputs, Reason]]:
     """Yield the inputs without each field of MetalLB's objects, and with a new advertisement."""
-    service, confined = inputs.service, _count_confined(inputs.config)
+    service = inputs.service
     for objects, reason in without_fields(inputs.objects, _KIND):
-        changed = inputs._replace(objects=objects)
-        if confined and _count_confined(changed.config) < confined:
-            note = "and no-advertise and no-export keep a route at the first router"
-            reason = reason._replace(cause=f"{reason.cause}, {note}")
-        yield changed, reason
+        yield inputs._replace(objects=objects), reason
     for (other,), reason in without_fields([{**service, "kind": "Service"}], _KIND):
         yield inputs._replace(service=other), reason
     if (pool := _pool(inputs)) is None:
@@ -136,5 +179,7 @@ def _changes(inputs: Inputs, machine: str) -> Iterator[tuple[Inputs, Reason]]:
             "spec": {"ipAddressPools": [name_of(pool)]},
         }
         cause = f"no {resource.kind} selects {named(pool['kind'], pool)}"
-        reason = Reason(_KIND, cause, "Create one", [create(added, machine)])
+        reason = Reason(
+            _KIND, cause, "Create one", [create(added, inputs.topology.of_kind("node")[0].name)]
+        )
         yield inputs._replace(objects=[*inputs.objects, added]), reason

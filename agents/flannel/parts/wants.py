@@ -59,8 +59,13 @@ def _shared(network: NetworkConfig, config: NodeConfig, *, has_tunnels: bool) ->
     expected = BackendConfig(first.backend, version=backend.version)
     put = "put", f"{PREFIX}/config", json.dumps(first.configuration)
     is_edited = backend != expected or network.network not in first.pod_cidrs
-    reset = etcdctl(config, *put) if is_edited else []
-    return {"daemon": FLANNELD, "values": values, "reset": reset}
+    repair = []
+    if config.system_pods:
+        repair = [first.system_pod().restart()]
+    elif is_edited:
+        restart = ["podwire", "exec", config.name, "--", *restart_command(FLANNELD).split()]
+        repair = [etcdctl(config, *put), restart]
+    return {"daemon": FLANNELD, "values": values, "repair": repair}
 
 
 def _family_wants(known: Knowledge) -> Wants:

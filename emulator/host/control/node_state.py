@@ -335,8 +335,8 @@ class SharedSettings(TypedDict):
 
     daemon: str
     values: dict[str, str]
-    # Only if they differ from the cluster file's: the command that stores those again.
-    reset: list[str]
+    # This node's part of the commands that make all nodes agree.
+    repair: list[list[str]]
 
 
 class BalancerSettings(TypedDict):

@@ -311,7 +311,7 @@ def test_mistakes_in_peers_and_advertisements_are_named(tmp_path: Path) -> None:
         kept = metallb("BGPAdvertisement", "own", communities=["65535:65282"])
         await cluster.apply([kept, metallb("L2Advertisement", "own")])
         _, (finding,) = await fabric.verdict()
-        assert re.match("border has no route .* no-advertise", finding)
+        assert re.match("The route .* first router .no-advertise.*65535:65282", finding)
 
     simulate("{racks: 2, spines: 1, nodes: 2, clients: 1, dns: false}", tmp_path, scenario)
 

@@ -223,7 +223,7 @@ IN_LAYER_2 = [
     Case(
         own("ipaddresspool", addresses=["192.0.2.1/32"]),
         "layer-2-behind-router",
-        ("outside the subnet of client-0", "spec.addresses: [192.0.2.1/32]"),
+        ("outside its subnet", "spec.addresses: [192.0.2.1/32]"),
         "",
     ),
 ]

@@ -5,15 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import (
-    Depth,
-    FindingKind,
-    about_machine,
     causing,
     with_effect,
 )
 from podwire.emulator.diagnosis.core.journey import ROOT
 from podwire.emulator.diagnosis.core.objects import endpoints_of, label
-from podwire.emulator.diagnosis.core.obstacle import on_node
 from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.traffic import proxy_node
@@ -23,7 +19,7 @@ from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Exchange
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.node_messages import Step
 
@@ -61,21 +57,6 @@ def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Findi
     else:
         return None
     return specified(why_stale(evidence, node), effect)
-
-
-def not_translated(
-    service: Object, exchange: Exchange, node: str, evidence: Evidence
-) -> Finding | None:
-    """Explain that a packet passed the current rules of a node with the address of a Service."""
-    steps, name = _steps_at(node, exchange), label(service)
-    if not _has_passed(steps):
-        return None
-    tool = "ip6tables" if evidence.version == 6 else "iptables"
-    cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
-    is_nftables = node in evidence.nodes and evidence.nodes[node]["proxy"]["mode"] == "nftables"
-    line = "nft list ruleset" if is_nftables else f"{tool} -t nat -S"
-    remedy = f"Try again, as they may be new; otherwise read the rules: {on_node(node, [line])}"
-    return about_machine(FindingKind.NO_SERVICE_RULE, Depth.KERNEL, node, cause, remedy)
 
 
 def _steps_at(node: str, exchange: Exchange) -> list[Step]:

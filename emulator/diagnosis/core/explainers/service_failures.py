@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.explainers.proxies import not_translated
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
@@ -131,12 +130,14 @@ def _of_frontend(
             if _is_refused_by_endpoint(exchange, evidence):
                 return listeners.why_endpoint_closed(service, port, endpoint, evidence)
             return addresses.invalid_endpoint(service, endpoint.ip, evidence)
-    node = traffic.proxy_node(attempt.client, exchange, evidence)
-    if not node:
-        is_external = frontend.kind == "external"
-        return traffic.unannounced_on_segment(service, evidence) if is_external else None
-    is_unchanged = receiver == (exchange.address, exchange.port)
-    return not_translated(service, exchange, node, evidence) if is_unchanged else None
+    is_lost = frontend.kind == "external" and not traffic.proxy_node(
+        attempt.client, exchange, evidence
+    )
+    return (
+        traffic.unannounced(service, evidence)
+        if is_lost and not evidence.topology.is_routed
+        else None
+    )
 
 
 def _closed_port(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Finding:
@@ -173,7 +174,7 @@ def _no_owner(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Findi
         return addresses.invalid_endpoint(service, ip, evidence)
     for each in evidence.all("Service"):
         if each["spec"].get("loadBalancerIP") == ip:
-            return traffic.pending_load_balancer(each, evidence)
+            return traffic.unassigned(each, evidence)
     return addresses.unused_address(ip, evidence)
 
 

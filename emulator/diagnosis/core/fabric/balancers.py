@@ -4,20 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, causing
+from podwire.emulator.diagnosis.core.finding import Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import about_service, endpoints_of, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed, on_node
-from podwire.emulator.diagnosis.core.services.traffic import (
-    ADVERTISEMENTS,
-    with_setting,
-)
-from podwire.emulator.kube.client.announcements import (
-    ADD_POOL,
-    NO_SESSION,
-    SEE_DIAGNOSE,
-    announced_condition,
-    uses_bgp,
-)
+from podwire.emulator.diagnosis.core.services import traffic
+from podwire.emulator.kube.client.announcements import ADD_POOL, announced_condition, uses_bgp
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import SPEAKER
 
@@ -25,10 +16,6 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.diagnosis.core.fabric.paths import Fabric
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
-
-
-def _address(service: Object, ip: int) -> str:
-    return f"Service {label(service)}'s address {format_ip(ip)}"
 
 
 def _announcers(fabric: Fabric, service: Object) -> list[str]:
@@ -63,43 +50,11 @@ def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstac
 
 def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
     """Describe why a router does not reach a Service's address, although the fabric works."""
-    return with_setting(_symptom(fabric, router, service, ip), service, fabric.evidence)
-
-
-def _symptom(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
-    address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
+    if found := traffic.unannounced(service, fabric.evidence):
+        return found
     informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
-    routes, condition = fabric.lookup(router, ip), announced_condition(service)
-    message, so = condition.get("message", ""), ""
-    is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
-    # If BGP is meant to carry the address, ARP is not the cause.
-    if owner and not is_on_link and not uses_bgp(service):
-        kind = FindingKind.LAYER_2_BEHIND_ROUTER
-        effect = (
-            f"asks for it on another link ({routes[0]['dst']})" if routes else "has no route to it"
-        )
-        cause = (
-            f"{owner} announces {address} by ARP (layer 2), which reaches only its own link, and "
-            f"{router} {effect}"
-        )
-        remedy = (
-            "Announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement), or take the "
-            "address from the subnet of the nodes"
-        )
-    elif informed and not routes:
-        kind = FindingKind.ROUTE_MISSING
-        cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
-        remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
-    else:
-        kind = FindingKind.NOT_ANNOUNCED
-        effect = "gets no ARP reply for it" if routes else "has no route to it"
-        cause = f"No node announces {address}" + ("" if routes else " by BGP")
-        so = f"{router} {effect}"
-        if message and (owner or condition.get("status") == "False"):
-            so += f" ({message.removesuffix(f'; {SEE_DIAGNOSE}')})"
-        remedy = f"Make an advertisement select the pool and a node: {ADVERTISEMENTS}"
-        if setting := message.partition(ADD_POOL)[2]:
-            remedy = f"Add the pool's range to {setting}"
-        elif NO_SESSION in message:
-            remedy = "Give each node a BGPPeer with the address and AS of a router on its link"
-    return causing(about_service(kind, service, f"{cause}.", remedy), so)
+    cause = f"{router} has no route to Service {label(service)}'s address {format_ip(ip)}"
+    cause += f", unlike {listed(informed, 'routers')}." if informed else "."
+    remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
+    kind = FindingKind.ROUTE_MISSING if informed else FindingKind.NOT_ANNOUNCED
+    return about_service(kind, service, cause, remedy)

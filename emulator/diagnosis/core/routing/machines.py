@@ -26,7 +26,7 @@ from podwire.emulator.net.faults import machine as endpoint
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import NamespaceState, SystemPodState
@@ -248,9 +248,10 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
         if state == "slow":
             breaks, consequence = Breaks.NOTHING, "changes take effect late"
-        command = " && ".join(str(suggest("heal", f"{x}/{daemon}")) for x in names[:MAX_COMMANDS])
+        first = names[:MAX_COMMANDS]
+        command = " && ".join(str(suggest("heal", f"{x}/{daemon}")) for x in first)
         if state == "stopped":
-            command = on_nodes(names, f"systemctl start {daemon}")
+            command = " && ".join(on_node(x, [f"systemctl start {daemon}"]) for x in first)
         which = " on each node, as in" if names[MAX_COMMANDS:] else ""
         remedy = remedy or f"Restore it{which}: {command}"
         who = f"{daemon} on {listed(names)}" if names[1:] else f"{names[0]}'s {daemon}"
@@ -258,17 +259,12 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         kind = FindingKind.of(f"daemon-{state}")
         finding = about_machine(kind, Depth.DAEMON, names[0], cause, remedy, so=consequence)
         # Unless the cause is known here, that of the pod's failure is a separate finding.
-        systems = (system_pod(evidence, x, daemon) for x in names if setting or state != "no-pod")
+        systems = (_system_pod(evidence, x, daemon) for x in names if setting or state != "no-pod")
         pods = frozenset((x["namespace"], x["pod"]) for x in systems if x)
         yield Obstacle(finding, breaks, frozenset(names), daemon=daemon, pods=pods)
 
 
-def on_nodes(names: Sequence[str], line: str) -> str:
-    """Return a command line for the host that runs a command on the first few nodes."""
-    return " && ".join(on_node(name, [line]) for name in names[:MAX_COMMANDS])
-
-
-def system_pod(evidence: Evidence, node: str, daemon: str) -> SystemPodState | None:
+def _system_pod(evidence: Evidence, node: str, daemon: str) -> SystemPodState | None:
     """Return the system pod that runs a daemon of a node, if there is one."""
     systems = evidence.nodes[node].get("system_pods", ())
     return next((each for each in systems if daemon in each["daemons"]), None)
@@ -279,7 +275,7 @@ def _why_no_pod(evidence: Evidence, name: str, daemon: str) -> tuple[str, str]:
     from podwire.agents.controllers.daemonset.reasons import why_no_pod
 
     reason = None
-    if (system := system_pod(evidence, name, daemon)) and "failure" in system:
+    if (system := _system_pod(evidence, name, daemon)) and "failure" in system:
         reason = Reason(*system["failure"])
     elif system and (node := evidence.get("Node", system["node"])):
         if daemon_set := evidence.get("DaemonSet", system["name"], system["namespace"]):

@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.finding import (
 )
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
-from podwire.emulator.diagnosis.core.routing.machines import on_nodes, system_pod
+from podwire.emulator.diagnosis.core.routing.machines import MAX_COMMANDS
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address
 
@@ -60,10 +60,10 @@ def _remedy(setting: Misconfigured) -> str:
 def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the first setting of each daemon that differs between nodes, although it must not."""
     values: dict[str, dict[str, dict[str, list[str]]]] = {}
-    resets: dict[tuple[str, str], list[str]] = {}
+    repairs: dict[tuple[str, ...], None] = {}
     for name, node in evidence.nodes.items():
         for each in node.get("shared_settings", ()):
-            resets[each["daemon"], name] = each["reset"]
+            repairs |= dict.fromkeys(map(tuple, each["repair"]))
             for key, value in each["values"].items():
                 by_value = values.setdefault(each["daemon"], {}).setdefault(key, {})
                 by_value.setdefault(value, []).append(name)
@@ -73,15 +73,7 @@ def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
         groups = sorted(settings[key].items(), key=lambda group: len(group[1]))
         near, far = groups[0][1], [name for _, names in groups[1:] for name in names]
         used = ", but ".join(f"{value} on {listed(names)}" for value, names in groups)
-        edited = [name for name in (*near, *far) if resets[daemon, name]]
-        if system := system_pod(evidence, near[0], daemon):
-            remedy = with_commands("Restart all its pods, so that they agree", [system["restart"]])
-        elif edited:
-            text = "Store the cluster file's settings again, and restart it where they differ"
-            remedy = with_commands(text, [resets[daemon, edited[0]]])
-            remedy += f" && {on_nodes(edited, f'systemctl restart {daemon}')}"
-        else:
-            remedy = f"Restart it: {on_nodes(near, f'systemctl restart {daemon}')}"
+        remedy = with_commands("Make all nodes agree", [*repairs][:MAX_COMMANDS])
         kind, cause = FindingKind.TUNNEL_MISMATCH, f"{daemon} runs with {key} {used}"
         so = "the pods of these nodes cannot communicate"
         finding = about_machine(kind, Depth.CONFIGURATION, near[0], cause, remedy, so=so)

@@ -30,7 +30,7 @@ from podwire.emulator.diagnosis.core.selectors import pod_labels
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.listeners import why_endpoint_closed
 from podwire.emulator.diagnosis.core.services.sockets import is_closed
-from podwire.emulator.diagnosis.core.services.traffic import pending_load_balancer
+from podwire.emulator.diagnosis.core.services.traffic import unassigned
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.ingress.core.rules import (
@@ -178,7 +178,7 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
         cause += f": the controller {controller} of its class {name_of(named)} has published none"
         return _about(FindingKind.INGRESS_CLASS, ingress, cause, "Install it, or use another class")
     for service in evidence.find(_entrances, None):
-        if found := why_no_endpoints(service, evidence) or pending_load_balancer(service, evidence):
+        if found := why_no_endpoints(service, evidence) or unassigned(service, evidence):
             return with_effect(found, cause)
         if not external_addresses(service):
             cause += f": its controller's Service {label(service)} has no load balancer address"
