@@ -19,7 +19,10 @@ from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
     explain_resolution,
 )
 from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
-from podwire.emulator.diagnosis.core.explainers.proxies import explain_outdated
+from podwire.emulator.diagnosis.core.explainers.proxies import (
+    explain_outdated,
+    explain_outdated_policy,
+)
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
@@ -27,7 +30,6 @@ from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
-from podwire.emulator.diagnosis.core.policies.outdated import explain_outdated_policy
 from podwire.emulator.diagnosis.core.reach import obstacles, survey
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.services.checks import check as check_services

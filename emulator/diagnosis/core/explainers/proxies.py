@@ -1,16 +1,19 @@
-"""Explains why a node's rules for a Service differ from the API's objects."""
+"""Explains why a node's rules for a Service or a policy differ from the API's objects."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents import networks
 from podwire.emulator.diagnosis.core.finding import (
+    FindingKind,
     causing,
     with_effect,
 )
 from podwire.emulator.diagnosis.core.journey import ROOT
 from podwire.emulator.diagnosis.core.objects import endpoints_of, label
-from podwire.emulator.diagnosis.core.reach import why_stale
+from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, is_allowed
+from podwire.emulator.diagnosis.core.reach import obstacles, why_stale
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.traffic import proxy_node
 from podwire.emulator.net.addr import join_host_port
@@ -50,13 +53,28 @@ def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Findi
         is_used = ip in evidence.pods_by_address or ip in evidence.owners
         what = "which is no longer an endpoint" if is_used else "a pod that is gone"
         effect = f"{node} still sends Service {name} to {join_host_port(ip, port)}, {what}"
-    elif any(is_dropped_by(each, RuleOwner.KUBE_PROXY) for each in steps):
+    elif any(_is_dropped_by(each, RuleOwner.KUBE_PROXY) for each in steps):
         effect = f"{node} rejects connections to Service {name}"
     elif _has_passed(steps):
         effect = f"{node} has no rule for Service {name}"
     else:
         return None
-    return specified(why_stale(evidence, node), effect)
+    return _specified(why_stale(evidence, node), effect)
+
+
+def explain_outdated_policy(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Name the policy controller that is down, or whose rules were removed."""
+    daemon = networks.find(evidence.network).policy_unit if evidence.network else ""
+    for exchange in (x for x in attempt.exchanges if daemon and x.failed and x.purpose != "lookup"):
+        node = next((x["node"] for x in exchange.steps if _is_dropped_by(x, RuleOwner.DAEMON)), "")
+        flow = dropped_flow(exchange, evidence)
+        for each in (
+            obstacles(evidence) if node and (not flow or is_allowed(flow, evidence)) else ()
+        ):
+            is_cause = each.daemon == daemon or each.finding.kind == FindingKind.RULES_MISMATCH
+            if is_cause and node in each.nodes:
+                return _specified(each.finding, f"{node} drops packets that the policies allow")
+    return None
 
 
 def _steps_at(node: str, exchange: Exchange) -> list[Step]:
@@ -64,8 +82,7 @@ def _steps_at(node: str, exchange: Exchange) -> list[Step]:
     return [x for x in exchange.steps if (x["node"], x["netns"], x["direction"]) == place]
 
 
-def is_dropped_by(step: Step, owner: RuleOwner) -> bool:
-    """Return whether a step is the drop of a packet by a rule of an owner."""
+def _is_dropped_by(step: Step, owner: RuleOwner) -> bool:
     return step["event"] == "drop" and step["rule"] is not None and step["rule"]["owner"] == owner
 
 
@@ -75,6 +92,6 @@ def _has_passed(steps: list[Step]) -> bool:
     return is_routed and not any(each["event"] == "drop" and each["rule"] for each in steps)
 
 
-def specified(root: Finding | None, effect: str) -> Finding | None:
+def _specified(root: Finding | None, effect: str) -> Finding | None:
     """Replace the general consequence in a cause with the specific one."""
     return root and with_effect(causing(root, effect), effect)
