@@ -6,7 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import causes, outcomes
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, with_effect
 from podwire.emulator.diagnosis.core.flow_plan import planned_flows
+from podwire.emulator.diagnosis.core.objects import machine_of
 from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.diagnosis.walker import walk
@@ -26,6 +28,11 @@ if TYPE_CHECKING:
 SETTLE_S: Final = 1.0
 # With more machines, the second look reads only those that the findings name.
 MAX_MACHINES_READ_TWICE: Final = 40
+_OF_OTHER_TRAFFIC: Final = (
+    FindingKind.SESSION_DOWN,
+    FindingKind.POD_PROBE,
+    FindingKind.POD_NODE_DOWN,
+)
 
 
 async def settled_findings(
@@ -54,6 +61,25 @@ async def findings_of(
     if lost:
         evidence = await with_reasons(evidence, (each.attempt for each in lost), status, transport)
     return outcomes.with_outcomes(lost, evidence)
+
+
+async def underlying(
+    finding: Finding, evidence: Evidence, status: ClusterStatus, transport: Connector
+) -> Finding:
+    """Return the kernel's fault that fails a session or a kubelet's probe, or else ``finding``."""
+    if finding.kind not in _OF_OTHER_TRAFFIC:
+        return finding
+    pod = evidence.get(*finding.subject) if finding.subject.kind == "Pod" else None
+    ends = {machine_of(pod["spec"]["nodeName"], evidence)} if pod else {finding.node, finding.peer}
+    flows = [each for each in planned_flows(evidence) if each.node in ends]
+    lost = outcomes.losses(await walk(status, transport, flows), evidence)
+    for each in outcomes.with_outcomes(lost, evidence.origin or evidence):
+        is_own = each.node in ends and each.subject.kind != "Pod"
+        if finding.kind == FindingKind.POD_PROBE:
+            is_own = any(finding.problem in effect for effect in each.effects)
+        if is_own and each.depth <= Depth.KERNEL and not each.is_note:
+            return with_effect(each, finding.cause)
+    return finding
 
 
 def _uninvolved(evidence: Evidence, findings: list[Finding]) -> dict[str, NodeState]:

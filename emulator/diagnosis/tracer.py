@@ -25,7 +25,7 @@ from podwire.emulator.diagnosis.core.suspects import suspects
 from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.dns_reviews import with_dns_reviews
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
-from podwire.emulator.diagnosis.lasting_findings import findings_of
+from podwire.emulator.diagnosis.lasting_findings import underlying
 from podwire.emulator.diagnosis.prober import Options, Prober
 from podwire.emulator.diagnosis.sender import Sender
 from podwire.emulator.diagnosis.targets import Targets
@@ -128,10 +128,7 @@ async def trace(
         or explain(attempt.backend or attempt, evidence)
         or symptoms.describe(attempt.backend or attempt, pods)
     )
-    if finding and finding.kind == FindingKind.POD_PROBE:
-        # The kubelet's probes are packets too, which a fault of the node or the pod can lose.
-        roots, probe = await findings_of(evidence, status, transport), finding.problem
-        finding = next((e for e in roots if any(probe in x for x in e.effects)), finding)
+    finding = finding and await underlying(finding, evidence, status, transport)
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
         await _check_that_it_exists(targets, wanted, attempt, finding)
     if finding and finding == reasons.explain(attempt.backend or attempt, evidence, finding):

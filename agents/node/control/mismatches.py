@@ -43,6 +43,8 @@ def mismatches(
         for device in wants.devices
         if device.name not in ns.devices or not ns.devices[device.name].up
     }
+    needs_ipv6 = any(each.route.dst.version == 6 for wants in all_wants for each in wants.routes)
+    lost |= {name for name, each in ns.devices.items() if needs_ipv6 and not each.has_ipv6}
     found: list[tuple[str, Difference]] = []
     for wants in all_wants:
         for differences in (
@@ -83,8 +85,9 @@ def restoring(ns: NetNs, everything: Sequence[Wants], *names: str) -> list[str]:
         ]
         # A gateway needs the routes without one.
         lines = [*map(replace_command, sorted(lost, key=lambda each: bool(each.gateway)))]
-        is_too_much = wants.restart and (len(lines) > MAX_RESTORED_ROUTES or not all(lines))
-        commands += [wants.restart] if is_too_much else filter(None, lines)
+        has_neighbours = any(each.device in names for each in wants.vteps)
+        is_much = len(lines) > MAX_RESTORED_ROUTES or not all(lines) or (lines and has_neighbours)
+        commands += [wants.restart] if wants.restart and is_much else filter(None, lines)
     return [*dict.fromkeys(commands)]
 
 
@@ -130,7 +133,11 @@ def _device(
             yield differs("hairpin", "hairpin on", "hairpin off", hairpin[0])
     for ip, length in wanted.addresses:
         held = [(each.ip, each.length) for each in ns.layer(ip).addressing.of(name)]
-        if (ip, length) not in held and link.up:
+        if (
+            (ip, length) not in held
+            and link.up
+            and (ip_version(ip) == 4 or ns.devices[name].has_ipv6)
+        ):
             address = f"{format_ip(ip)}/{length}"
             found = ", ".join(f"{format_ip(other)}/{bits}" for other, bits in held)
             # A device loses its routes with its last address.

@@ -118,7 +118,8 @@ class _Plan:
         yield from self._to_services(self._nodes, [*inner, *outer])
         yield from _sample(self._nodes, servers)
         yield from self._of_kubelets()
-        if self._evidence.topology.is_routed:
+        sessions = (each for node in self._evidence.nodes.values() for each in node["sessions"])
+        if self._evidence.topology.is_routed or not all(each["up"] for each in sessions):
             addresses = [_Target(each.source, 0, "icmp") for each in self._nodes]
             yield from _sample([*self._nodes, *self._outside], addresses)
 

@@ -52,6 +52,16 @@ def losses_of(attempt: Attempt, evidence: Evidence) -> Iterator[Loss]:
             yield Loss(exchange, place, evidence)
 
 
+def _foreign_prefixes(evidence: Evidence) -> dict[str, list[str]]:
+    """Return the machines that have a foreign route or address, which BGP may spread, by prefix."""
+    found: dict[str, list[str]] = {}
+    for name, node in evidence.nodes.items():
+        for each in node["namespaces"][0].get("deviations", ()):
+            if each["kind"] in ("foreign-route", "foreign-address"):
+                found.setdefault(each["subject"], []).append(name)
+    return found
+
+
 class Loss:
     """A request or reply that ended at ``place``; without ``end``, the client could not send it.
 
@@ -87,7 +97,16 @@ class Loss:
         found = [self.place, *(place_at(evidence, *each) for each in passed)]
         found += (place_with(evidence, each) for each in (self.next_hop, self.address, self.target))
         found += [place_at(evidence, each.node) for each in found if each]
+        announcers = evidence.derived(_foreign_prefixes)
+        found += (place_at(evidence, name) for e in self.learned for name in announcers.get(e, ()))
         return [*{(each.node, each.state["name"]): each for each in found if each}.values()]
+
+    @cached_property
+    def learned(self) -> list[str]:
+        """The prefixes of the routes from BGP that the packet has taken."""
+        return [
+            s["route"]["dst"] for s in self.steps if s["route"] and s["route"]["protocol"] == "bird"
+        ]
 
     @cached_property
     def addresses(self) -> set[str]:

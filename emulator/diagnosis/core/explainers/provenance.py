@@ -156,6 +156,8 @@ def _routing(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
             is_taken = is_local or route["dst"] == prefix
         if is_taken and is_in(address, prefix):
             return _Guilt.POSSIBLE if loss.has_reached(address, step) else _Guilt.LIKELY
+    if kind in ("foreign-route", "foreign-address") and prefix in loss.learned:
+        return _Guilt.POSSIBLE
     # Kernels also look up a packet's source and next hop, and sockets their destination.
     is_checked = loss.reason in ("neigh_failed", "not-sent") or loss.depends_on_rules
     return _Guilt(is_checked and any(is_in(each, prefix) for each in loss.addresses))

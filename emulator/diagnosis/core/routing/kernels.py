@@ -65,7 +65,7 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
                 root.add_effects([f"{sentence(name, each)}."] * (each["daemon"] != "node"))
             else:
                 subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
-                if subject and each["kind"] == "shadow":
+                if each["kind"] == "shadow":
                     subject = each["found"]
                 groups.setdefault((key_of(each), subject), []).append(each)
         # A new MAC address flushes a device's neighbors.
