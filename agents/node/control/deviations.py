@@ -11,7 +11,9 @@ from podwire.agents.node.control.route_mismatches import Difference, foreign_rou
 from podwire.agents.node.control.versions import version_of_sysctl, wants_of_version
 from podwire.emulator.host.control.wants import WantedDevice, WantedRoute, Wants, one_command
 from podwire.emulator.net.addr import Prefix, format_ip, is_link_local
+from podwire.emulator.net.stack.netfilter.conntrack.settings import TIMEOUTS
 from podwire.emulator.net.stack.netfilter.sets.members import format_member
+from podwire.emulator.net.stack.sysctl import GC_THRESH3, PORT_RANGE, RESERVED_PORTS
 from podwire.emulator.userland.shell.proc_sys import read_sysctl, sysctl_path
 
 if TYPE_CHECKING:
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
 
 # Of one namespace and IP version.
 MAX_DEVIATIONS: Final = 256
+# A namespace with fewer source ports or neighbor entries runs out of them.
+MIN_ENTRIES: Final = 8
 
 
 def deviations(ns: NetNs, daemons: Sequence[Wants], version: int) -> list[Mismatch]:
@@ -89,7 +93,19 @@ def _sysctls(ns: NetNs, everything: Sequence[Wants], version: int) -> Iterator[D
         commands = [shlex.join(("sysctl", "-w", f"{name}={wanted}"))]
         if parts[-1] == "disable_ipv6":
             commands += restoring(ns, everything, *([device] if device else ns.devices))
-        yield Difference("sysctl", name, wanted, written, one_command(*commands), device=device)
+        repair, reason = one_command(*commands), _exhaustion(ns, name, written)
+        yield Difference("sysctl", name, wanted, written, repair, reason=reason, device=device)
+
+
+def _exhaustion(ns: NetNs, name: str, value: str) -> str:
+    """Return how a limit fails real connections, which a single imagined one would not show."""
+    if name in (PORT_RANGE, RESERVED_PORTS):
+        first, last = ns.sysctl.vector(PORT_RANGE)
+        free = last + 1 - first - sum(first <= e <= last for e in ns.sysctl.vector(RESERVED_PORTS))
+        return f"source ports for new connections: {free}" if free < MIN_ENTRIES else ""
+    if name == GC_THRESH3 and int(value) < MIN_ENTRIES:
+        return "the neighbor table overflows"
+    return "conntrack entries expire immediately" if name in TIMEOUTS and value == "0" else ""
 
 
 def _addresses(ns: NetNs, everything: Sequence[Wants], version: int) -> Iterator[Difference]:

@@ -215,7 +215,7 @@ class Mismatch(TypedDict):
     aspect: str
     # The address of the local pod that it concerns, or "".
     pod: str
-    # Why the daemon could not install it, or "".
+    # Why the daemon could not install it, or how a sysctl harms in any case; or "".
     reason: str
     # The device that it belongs to, or "".
     device: NotRequired[str]

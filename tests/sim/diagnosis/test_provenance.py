@@ -25,9 +25,18 @@ FAULTS = (
         IN_SERVER + "sysctl -w net.ipv4.conf.eth0.arp_ignore=8; ip neigh flush dev cni0",
         ("arp_ignore is 8 on pod w1",),
     ),
+    Fault(
+        "no-ports",
+        "node-0",
+        "sysctl -w net.ipv4.ip_local_reserved_ports=32768-60999",
+        ("ip_local_reserved_ports is 32768-60999 on node-0",),
+        source="node-0",
+        is_found=True,
+    ),
     Fault("veth-mtu", "node-1", "ip link set {veth} mtu 1000", ("{veth} has MTU 1000",)),
     Fault("untracked", "node-0", "iptables -t raw -I PREROUTING -j NOTRACK", ("node-0", "NOTRACK")),
     Fault("skipped", "node-0", "iptables -t nat -I PREROUTING -j RETURN", ("node-0", "RETURN")),
+    Fault("no-veth", "node-1", "ip link del {veth}", ("node-1 has lost {veth}", "w1")),
 )
 FIREWALL = (
     "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT;"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.diagnosis.core.families import ANSWERS
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.objects import listed
-from podwire.emulator.diagnosis.core.places import machine_with, nics_of, place_at
+from podwire.emulator.diagnosis.core.places import nics_of, place_at
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.topology import NIC
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.places import Place
 
 
 def _nics(evidence: Evidence, name: str) -> list[str]:
@@ -57,14 +56,3 @@ def explain_duplicate(attempt: Attempt, evidence: Evidence) -> Finding | None:
     found = duplicates(evidence)
     tried = (ip for each in attempt.exchanges for ip in (each.address, each.endpoint))
     return next((found[ip] for ip in tried if ip in found), None)
-
-
-def reverse_path(place: Place, source: str, device: str, evidence: Evidence) -> Finding:
-    """Describe that a router's rp_filter drops the packets from a source."""
-    cause = f"rp_filter on {place} drops packets from {source}: they arrive on {device}"
-    names = (f"net.ipv4.conf.{each}.rp_filter" for each in ("all", device))
-    strict = " ".join(f"{name}=0" for name in names if place.state["sysctls"].get(name))
-    remedy = f"Allow asymmetric paths: {place.command(f'sysctl -w {strict}')}"
-    return place.finding(
-        FindingKind.RP_FILTER, Depth.KERNEL, cause, remedy, machine_with(evidence, source)
-    )

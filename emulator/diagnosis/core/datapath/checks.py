@@ -40,12 +40,10 @@ def _of_place(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
         return
     for each in state.get("deviations", ()):
         # Other deviations are faults only if a flow fails because of them.
-        is_lost = key_of(each) in ("missing", "down", "address", "route") and (
-            each["kind"] != "route" or not each["found"]
-        )
-        if (is_lost or key_of(each) == "mtu") and not obstacle_for(
-            place, each, obstacles(evidence)
-        ):
+        key = key_of(each)
+        is_lost = key in ("missing", "down", "address") or (key == "route" and not each["found"])
+        is_certain = is_lost or key == "mtu" or each["reason"]
+        if is_certain and not obstacle_for(place, each, obstacles(evidence)):
             yield replace(describe(place, each, evidence), is_note=is_larger_mtu(each))
             if is_lost:
                 return  # its repair restores the rest

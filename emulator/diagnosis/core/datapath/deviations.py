@@ -13,7 +13,7 @@ from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, reported
 from podwire.emulator.diagnosis.core.places import place_at
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Mismatch
@@ -89,7 +89,15 @@ def sentence(at: object, deviation: Mismatch) -> str:
     missing, wrong = _TEXTS.get(_topic(deviation), ("", ""))
     text = (wrong if deviation["found"] else "") or missing or "{at} lacks {daemon}'s {subject}"
     reason = f" ({deviation['reason']})" if deviation["reason"] else ""
-    return text.format(at=at, **deviation) + reason
+    return text.format(at=at, **{**deviation, "wanted": deviation["wanted"] or "empty"}) + reason
+
+
+def recreating(pod: Object) -> str:
+    """Return the remedy that gives a pod a new network, also if no controller would replace it."""
+    if pod["metadata"].get("ownerReferences"):
+        return f"Recreate the pod: {kubectl('delete', pod, 'pod')}"
+    manifest = kubectl("get", pod, "pod", "-o", "json")
+    return f"Recreate the pod: {manifest} | kubectl replace --force -f -"
 
 
 def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = "") -> Finding:
@@ -107,7 +115,7 @@ def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = ""
         commands = (each.command(repair) for each in (place, *alike)[:MAX_REPAIRED])
         remedy = f"Repair it: {' && '.join(map(str, commands))}"
     elif place.pod is not None:
-        remedy = f"Recreate the pod: {kubectl('delete', place.pod, 'pod')}"
+        remedy = recreating(place.pod)
     else:
         remedy = f"Check the log: {log_of(place.node, is_supervised=evidence.is_supervised)}"
     kind = kind or FindingKind.of(f"{deviation['kind']}-mismatch")

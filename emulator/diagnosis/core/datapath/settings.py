@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
-from podwire.emulator.host.control.wants import FORWARDING_OF
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
@@ -14,27 +13,6 @@ if TYPE_CHECKING:
 
 _CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
 _AMPLE_CONNTRACK_MAX: Final = 131072
-
-
-def not_forwarding(place: Place, device: str, *, is_router: bool = False) -> Finding | None:
-    """Describe a machine that does not forward what arrives on a device, or return None."""
-    sysctls, own = place.state["sysctls"], f"net.ipv4.conf.{device}.forwarding"
-    name, what = FORWARDING_OF[place.version][0], "forwards no packets"
-    everywhere = sysctls.get(name, 0)
-    if place.version == 6:
-        # A device's setting does not decide whether IPv6 is forwarded.
-        own, what = name, "forwards no IPv6 packets"
-    if sysctls.get(own, everywhere):
-        return None
-    if everywhere:
-        name = f"net.ipv4.conf.{device.replace('.', '/')}.forwarding"
-        what = f"does not forward packets from {device}"
-    effect = (
-        "the flows routed to it are lost" if is_router else "its pods are cut off from other nodes"
-    )
-    cause = f"{place} {what}, because {name} is 0"
-    remedy = f"Enable forwarding: {place.command(f'sysctl -w {name}=1')}"
-    return place.finding(FindingKind.NOT_FORWARDING, Depth.KERNEL, cause, remedy, so=effect)
 
 
 def filtered_discovery(place: Place) -> Finding | None:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.journey import Journey
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.net.steps import Header
 
 
 def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -72,8 +73,11 @@ def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding |
     if (found := loss.obstacle) and loss.is_reply:
         yield replace(found, cause=f"The request arrives, but {as_clause(found.cause)}")
     yield found
+    yield devices.wrong_neighbour(loss, "stale")
     if end["note"] and loss.reason == "neigh_failed":
         yield drops.broken_link(loss, end)
+    if end["outer"] and loss.reason in ("no_socket", "bad_vni"):
+        yield _other_tunnel(loss, end["outer"])
     # The route of the probe itself, not that of a tunnel.
     routes = [s["route"] for s in loss.steps_at(loss.place) if s["route"] and not end["outer"]]
     if routes and routes[-1]["via"] and loss.target in evidence.pods_by_address:
@@ -91,6 +95,20 @@ def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding |
             yield loss.place.finding(kind, Depth.CONFIGURATION, cause, remedy, loss.far)
 
 
+def _other_tunnel(loss: Loss, outer: Header) -> Finding | None:
+    """Describe a machine whose VXLAN device does not accept what another one sends."""
+    place, near = loss.place, machine_with(loss.evidence, outer["src"])
+    own = next((each for each in place.state["devices"] if each["kind"] == "vxlan"), None)
+    if own is None or (own["vni"], own["port"]) == (outer["vni"], outer["dport"]):
+        return None
+    cause = (
+        f"{near} sends VXLAN with VNI {outer['vni']} to UDP {outer['dport']}, but {place}'s "
+        f"{own['name']} uses VNI {own['vni']} on UDP {own['port']}"
+    )
+    remedy = f"Give both nodes the same settings; compare: {place.command('ip -d link')}"
+    return place.finding(FindingKind.TUNNEL_MISMATCH, Depth.KERNEL, cause, remedy, near)
+
+
 def explain_resolution(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain a next hop with a wrong MAC address, or whose replies a firewall or qdisc loses."""
     found = (each for loss in losses_of(attempt, evidence) for each in _unresolved(loss, evidence))
@@ -102,8 +120,7 @@ def _unresolved(loss: Loss, evidence: Evidence) -> Iterator[Finding | None]:
     if asked is None or not loss.is_in_transit:
         return
     if asked["mac"]:
-        if place := place_at(evidence, *place_of(asked)):
-            yield devices.wrong_neighbour(place, asked, evidence)
+        yield devices.wrong_neighbour(loss, "permanent")
         return
     # A pod's gateway is its node.
     nodes = asked["node"], machine_with(evidence, loss.next_hop)

@@ -48,8 +48,8 @@ _SYSCTLS: Final = {
     "neigh_queue_full": _RESOLUTION,
     "not-sent": ("ip_local_", "ping_group_range"),
 }
-# The sysctls that decide whether a packet finds its connection.
-_TRACKING: Final = ("bridge-nf-call", "nf_conntrack_")
+# The sysctls that decide whether a later packet finds its connection.
+_TRACKING: Final = ("nf_conntrack_tcp_", "nf_conntrack_udp_", "nf_conntrack_icmp", "bridge-nf-call")
 
 
 def explain_deviation(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -79,9 +79,6 @@ def _cause(loss: Loss, evidence: Evidence) -> Finding | None:
         return None
     root = obstacle_for(place, deviation, obstacles(evidence))
     found = describe(place, deviation, evidence, loss.fate)
-    if root is None and is_router(evidence, place.node):
-        own = (e for e in obstacles(evidence) if e.finding.node == place.node)
-        root = next((each for each in own if each.finding.kind == found.kind), None)
     if root is not None:
         found = replace(root.finding, is_note=False)
     if loss.is_reply and deviation["kind"] == "route" and not deviation["found"]:
@@ -100,7 +97,8 @@ def _sysctl(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
         # The sender sets the TTL, and both ends take part in resolving an address.
         is_remote = loss.reason in ("ttl_expired", "neigh_failed")
         return _Guilt.CERTAIN if place == loss.place else _Guilt(is_remote)
-    return _Guilt(loss.depends_on_rules and any(part in name for part in _TRACKING))
+    is_later = loss.is_reply or loss.exchange.purpose != "connect"
+    return _Guilt(is_later and any(part in name for part in _TRACKING))
 
 
 def _device(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:

@@ -6,8 +6,13 @@ from dataclasses import replace
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import Command, log_of
-from podwire.emulator.diagnosis.core.datapath.deviations import is_larger_mtu, key_of, sentence
+from podwire.emulator.base.commands import log_of
+from podwire.emulator.diagnosis.core.datapath.deviations import (
+    is_larger_mtu,
+    key_of,
+    recreating,
+    sentence,
+)
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
@@ -112,8 +117,8 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     peers = frozenset(each["peer"] for each in group) - {""}
     # A pod's device is known by one of its addresses, in both versions.
     view = evidence.of_version(version_of(first["pod"])) if first["pod"] else evidence
-    pod = view.pods_by_address.get(first["pod"], {}).get("metadata", {})
-    pod_name = pod.get("name", first["pod"])
+    pod = view.pods_by_address.get(first["pod"])
+    pod_name = pod["metadata"]["name"] if pod else first["pod"]
     breaks, consequence = Breaks.PODS, "its pods and those on other nodes cannot communicate"
     if is_router(evidence, name):
         breaks, consequence = Breaks.NOTHING, "it does not forward packets as intended"
@@ -136,8 +141,7 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
         repairs = [f"systemctl restart {daemon}"]
     remedy = f"Repair it: {on_node(name, map(reported, repairs[:MAX_REPAIRED]))}"
     if not repairs and pod:
-        delete = Command("kubectl delete pod", ("-n", pod["namespace"], pod_name))
-        remedy = f"Recreate the pod: {delete}"
+        remedy = recreating(pod)
     elif not repairs:
         log = log_of(name, is_supervised=evidence.is_supervised)
         remedy = f"Check {daemon}'s settings and the node's log: {log}"
