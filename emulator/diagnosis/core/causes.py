@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.dns.server import check_server
 from podwire.emulator.diagnosis.core.explainers import consequences
 from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
     explain_loss,
-    explain_resolution,
+    explain_stopped,
 )
 from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
 from podwire.emulator.diagnosis.core.explainers.proxies import (
@@ -77,7 +77,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_reset,
     _explain_lookup,
     explain_lost_address,
-    explain_resolution,
+    explain_stopped,
     explain_deviation,
     explain_outdated,
     explain_outdated_policy,

@@ -109,13 +109,15 @@ def _other_tunnel(loss: Loss, outer: Header) -> Finding | None:
     return place.finding(FindingKind.TUNNEL_MISMATCH, Depth.KERNEL, cause, remedy, near)
 
 
-def explain_resolution(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain a next hop with a wrong MAC address, or whose replies a firewall or qdisc loses."""
-    found = (each for loss in losses_of(attempt, evidence) for each in _unresolved(loss, evidence))
+def explain_stopped(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain a packet that a qdisc, a full conntrack table or an unresolved next hop stops."""
+    found = (each for loss in losses_of(attempt, evidence) for each in _stops(loss, evidence))
     return next(filter(None, found), None)
 
 
-def _unresolved(loss: Loss, evidence: Evidence) -> Iterator[Finding | None]:
+def _stops(loss: Loss, evidence: Evidence) -> Iterator[Finding | None]:
+    if loss.end is not None and loss.reason in ("qdisc_drop", "conntrack_full"):
+        yield drops.explain_drop(loss, loss.end)
     asked = loss.neighbour
     if asked is None or not loss.is_in_transit:
         return
