@@ -273,18 +273,18 @@ class Prober:
             udp=udp,
             # A name server responds only to a query, and only a response tests the way back.
             question=DNS_QUESTION if udp and wanted.port == DNS_PORT else "",
-            are_alike=total == 1,
         )
         many = [*servers] * math.ceil(LOSS_PROBES / len(servers))
         # Repeated SYNs never reach the application, but datagrams do.
         first = many if wanted.protocol == "tcp" else servers
-        probes = await send(first)
+        probes = await send(first, are_alike=total == 1)
         if self._timeout_s < self._patience_s and any(map(self._may_be_delayed, probes)):
             send = partial(send, timeout_s=self._patience_s)
-            probes = await send(first)
+            probes = await send(first, are_alike=total == 1)
         if wanted.protocol != "tcp" and any(map(self._may_be_lossy, probes)):
             probes += await send(many)
-        sought, direct = {}, []
+        sought: dict[Server, int] = {}
+        direct: list[Server] = []
         for server, each in zip(servers, behind, strict=True):
             sought[server] = 1 if each.has_affinity else min(each.total, MAX_ENDPOINTS)
             if client.pod and each.servers and (each.has_affinity or each.total > MAX_BALANCED):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
@@ -125,12 +126,12 @@ class Sender:
     ) -> list[Probed]:
         """Send a probe to each address and port, of which one can be repeated.
 
-        Probes that ``are_alike`` share the steps of the first one, unless results or paths differ.
+        Probes that ``are_alike`` share the steps of the first one, unless their results differ.
         """
         while True:
             plans = await asyncio.gather(*(self.plan(*each, udp, question) for each in servers))
             sending = lambda: self.source.probe_all(plans, timeout_s)  # noqa: B023, E731
-            is_shared = are_alike and not udp and not self.routers
+            is_shared = are_alike and not udp
             traced = plans[:1] if is_shared else plans
             outcomes, steps = await self.record(traced, timeout_s, sending)
             if is_shared:
@@ -139,11 +140,15 @@ class Sender:
                 # ICMP errors are rate-limited, so after one, a missing answer is no difference.
                 has_icmp = any(step["header"]["protocol"] == "icmp" for step in steps[0])
                 results = {(each["ok"], has_icmp or each["answered"]) for each in outcomes}
-                if not is_even or len(results) > 1 or any(s.get("next_hops") for s in steps[0]):
+                has_paths = any(step.get("next_hops") for step in steps[0])
+                if not is_even or len(results) > 1 or (has_paths and not outcomes[0]["ok"]):
                     are_alike = False
                     continue
                 steps *= len(plans)
             found = [probed(purpose, *each) for each in zip(plans, outcomes, steps, strict=True)]
+            if is_shared and has_paths:
+                # The others may have taken other next hops.
+                found[1:] = (e._replace(exchange=replace(e.exchange, steps=())) for e in found[1:])
             if not await self._widen(found):
                 return [each._replace(is_stranded=self._is_stranded(each)) for each in found]
 

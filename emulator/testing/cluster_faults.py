@@ -59,7 +59,7 @@ class ClusterFaults(ClusterObjects):
         for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL, or
         ``ingress/NAME``, is also requested; ``insecure=True`` accepts any certificate.  Objects are
         looked up in ``namespace``.  ``ip_version``, 4 or 6, chooses among the addresses of a name;
-        the default is the primary family of the Service or the cluster.
+        the default is the family that a pod's libc prefers, or else the primary one.
 
         A failure is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for a name that
         matches nothing, and ``PodwireError`` if the source's node does not respond.

@@ -102,7 +102,7 @@ def further_probes(probes: Sequence[Probed], endpoints: int, *, may_work: bool) 
         # does is not made for each connection, as with a hash of only the addresses.
         n = chooser.options or endpoints
         if len({*chosen}) < n and len(chosen) < n * (math.log(n) + 9):
-            return max(len(probes), MIN_ROUND)
+            return max(sum(bool(each.exchange.steps) for each in probes), MIN_ROUND)
     return 0
 
 

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 # Steps of one trace: a probe and its replies through ten nodes are some hundreds.
 MAX_STEPS: Final = 4096
+# Of a trace that matches every segment of a response, whose first ones show a loss.
+MAX_STREAM_STEPS: Final = 512
 # How many levels of tunnels and quoted packets are searched.
 MAX_DEPTH: Final = 3
 # Shortest UDP payload token: a shorter one matches other packets.
@@ -174,6 +176,7 @@ class TraceBuffer:
         self._wanted = wanted
         self.steps: list[TraceStep] = []
         self.lost = 0
+        self._limit = MAX_STREAM_STEPS if wanted.proto == TCP and wanted.ident else MAX_STEPS
         # The trace that was armed before this one; the kernel's ``tracer`` is the newest.
         self._older = kernel.tracer
         # The sources of the requests seen so far; a packet to one of them is a reply.
@@ -191,8 +194,8 @@ class TraceBuffer:
     def step(
         self, netns: str, stage: str, detail: str, packet: Packet, facts: Facts | None = None
     ) -> None:
-        """Record a step; beyond MAX_STEPS they are only counted."""
-        if len(self.steps) >= MAX_STEPS:
+        """Record a step; beyond the limit they are only counted."""
+        if len(self.steps) >= self._limit:
             self.lost += 1
             return
         kernel, decoded = self._kernel, self._last
