@@ -89,4 +89,9 @@ def summary(results: Sequence[Result]) -> str:
     cpu_s = sum(each.cpu_s for each in results) / max(1, len(results))
     failed = [str(each.seed) for each in results if each.failures]
     lines.append(f"{len(results)} runs: {counts}; {cpu_s:.1f} s of CPU time for each")
+    for tool in ("trace", "diagnose") if results else ():
+        spent = {each.seed: each.scores[tool].cpu_s for each in results}
+        slowest = max(spent, key=spent.__getitem__)
+        mean_s = sum(spent.values()) / len(spent)
+        lines.append(f"  {tool}: {mean_s:.1f} s of it; {spent[slowest]:.1f} s for seed {slowest}")
     return "\n".join([*lines, f"failed seeds: {','.join(failed) or 'none'}"])

@@ -26,6 +26,8 @@ class Score:
     # REPAIRED, NOT_REPAIRED, NO_COMMAND, or "" if there was no remedy.
     repair: str = ""
     harm: list[str] = field(default_factory=list)
+    # The CPU time of its calls before any repair.
+    cpu_s: float = 0
     # What it reported, and what its commands did.
     log: list[str] = field(default_factory=list)
 

@@ -153,6 +153,9 @@ class Judge:
             result.trace.log.append(f"{scene.describe(flow)}: {answer or 'delivered'}")
         result.diagnose.log += [*map(str, seen.findings)] or ["no findings"]
         score_reports(seen, result)
+        for tool, score in result.scores.items():
+            score.cpu_s = round(scene.cpu_s[tool], 2)
+        result.error = "".join(scene.crashes[:1])
         return result, self._score_repairs(seen, result) if result.state == "fault" else {}
 
     def _score_repairs(self, seen: Observation, result: Result) -> dict[str, list[Flow]]:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import tempfile
+import time
+import traceback
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire import Cluster, PodwireError
 from tests.judge.clients import Clients, forbidden_flows, wanted_flows
@@ -15,7 +18,7 @@ from tests.judge.shapes import OUTSIDER, WORKLOADS, application
 from tests.judge.survey import take_survey
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from tests.judge.changes.change import Change
     from tests.judge.clients import Flow
@@ -45,12 +48,17 @@ class Scene:
         file.write_text(json.dumps(shape.cluster_file()))
         self.cluster = Cluster(file, name="judge", time="virtual")
         self.clients = Clients(self.cluster)
+        # The CPU time of each tool.
+        self.cpu_s = {"trace": 0.0, "diagnose": 0.0}
+        # The exceptions that the cluster's callbacks and tasks have raised.
+        self.crashes: list[str] = []
         self.wanted = wanted_flows(shape)
         self.forbidden = forbidden_flows(shape)
 
     async def start(self) -> None:
         """Start the cluster, which runs until the process ends, and wait until it is healthy."""
         cluster, clients = self.cluster, self.clients
+        asyncio.get_running_loop().set_exception_handler(self._note_crash)
         await cluster.__aenter__()
         self.terminal = Terminal(cluster)
         await cluster.apply(application(self.shape))
@@ -67,6 +75,18 @@ class Scene:
         self.survey = await take_survey(cluster, self.shape, clients.addresses)
         # This also imports kubectl before the process is copied.
         assert not await self.terminal.run(["kubectl annotate configmap site ready=true"])
+
+    def _note_crash(self, _: object, context: dict[str, Any]) -> None:
+        if error := context.get("exception"):
+            self.crashes.append("".join(traceback.format_exception(error)))
+
+    @contextlib.contextmanager
+    def _timed(self, tool: str) -> Iterator[None]:
+        began_at = time.process_time()
+        try:
+            yield
+        finally:
+            self.cpu_s[tool] += time.process_time() - began_at
 
     async def make(self, changes: Sequence[Change]) -> list[Change]:
         """Make changes, and return those whose commands were accepted."""
@@ -86,13 +106,15 @@ class Scene:
         """Return what ``trace`` reports about a flow; None if it exits with 0."""
         source, target = self.clients.source(flow), self.clients.trace_target(flow)
         try:
-            trace = await self.cluster.trace(source, target, udp=flow.via == "dns")
+            with self._timed("trace"):
+                trace = await self.cluster.trace(source, target, udp=flow.via == "dns")
         except PodwireError as error:
             return Answer(str(error), "")
         return None if trace.delivered else Answer(trace.cause, trace.remedy)
 
     async def diagnose(self) -> list[Answer]:
-        return [Answer(each.cause, each.remedy) for each in await self.cluster.diagnose()]
+        with self._timed("diagnose"):
+            return [Answer(each.cause, each.remedy) for each in await self.cluster.diagnose()]
 
     def describe(self, flow: Flow) -> str:
         """Return the arguments of ``podwire trace`` for a flow."""
