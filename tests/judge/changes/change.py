@@ -38,7 +38,7 @@ class Change:
     is_benign: bool = False
 
     def is_named_by(self, cause: str) -> bool:
-        if re.search(r"cause is unknown|unknown cause", cause, re.IGNORECASE):
+        if re.search(r"cause is unknown|unknown (cause|reason)", cause, re.IGNORECASE):
             return False
         return any(
             all(re.search(pattern, cause, re.IGNORECASE) for pattern in naming)
