@@ -132,9 +132,12 @@ def _in_random_case(name: str, rng: random.Random) -> bytes:
 
 
 def namespace_of(kernel: Kernel, ip: int) -> NetNs:
-    """Return the namespace with an address; UsageError if there is none."""
-    for name in kernel.netns_names():
-        ns = kernel.netns(name)
+    """Return the namespace that an address was assigned to, or that has it; else UsageError."""
+    namespaces = [*map(kernel.netns, kernel.netns_names())]
+    for ns in namespaces:
+        if ns.baseline is not None and any(each.ip == ip for each in ns.baseline.addresses):
+            return ns
+    for ns in namespaces:
         if any(info.ip == ip for info in ns.addrs(ip_version(ip))):
             return ns
     raise UsageError(f"{kernel.hostname} has no namespace with the address {format_ip(ip)}")

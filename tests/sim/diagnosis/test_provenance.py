@@ -17,6 +17,14 @@ IN_SERVER = "ip netns exec {w1_netns} "
 FAULTS = (
     Fault("pod-down", "node-1", IN_SERVER + "ip link set eth0 down", ("w1's device eth0 is down",)),
     Fault("pod-address", "node-1", IN_SERVER + "ip addr flush dev eth0", ("w1 has lost", "{w1}")),
+    Fault(
+        "own-address",
+        "node-1",
+        IN_SERVER + "ip addr flush dev eth0",
+        ("w1 has lost", "{w1}"),
+        source="w1",
+        target="{client}",
+    ),
     Fault("pod-route", "node-1", IN_SERVER + "ip route add prohibit {client}", ("w1", "prohibit")),
     Fault("pod-rule", "node-1", IN_SERVER + "ip rule add from {w1} blackhole", ("w1", "ip rule")),
     Fault(

@@ -27,6 +27,7 @@ FAULTS = (
         "iptables -I FORWARD -p tcp -s {w1} --tcp-flags PSH PSH -j DROP",
         ("node-1's firewall drops", "PSH"),
         target="http://{web}/",
+        is_found=True,
     ),
     Fault(
         "probability",

@@ -20,7 +20,7 @@ from podwire.emulator.net.stack.packet import TCP, UDP, Drop, DropReason, IcmpEr
 from podwire.emulator.net.stack.sock.errors import connected_source, icmp_errno, raise_drop
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire import icmpv4, ip, ipv4, tcp, udp
-from podwire.emulator.net.wire.tcp import ACK, RST, SYN
+from podwire.emulator.net.wire.tcp import ACK, PSH, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import Segment, emit_packet
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class Ends:
         size = min(sock.mss, self._mss[self.stage])
         # With MTU probing, TCP finds a size that passes without ICMP.
         payload = bytes(1 if sock.ns.sockets.settings.mtu_probing else max(size, 1))
-        drop = sock.send_segment(Segment(seq, ack, ACK, _WINDOW, payload))
+        drop = sock.send_segment(Segment(seq, ack, ACK | PSH, _WINDOW, payload))
         if drop is not None and drop.mtu:
             self._mss[self.stage] = drop.mtu - sock.headers
 
