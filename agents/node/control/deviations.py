@@ -6,7 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.dry_run import default_denials
-from podwire.agents.node.control.mismatches import as_mismatch, mismatches, restoring
+from podwire.agents.node.control.mismatches import NO_IPV6, as_mismatch, mismatches, restoring
 from podwire.agents.node.control.route_mismatches import Difference, foreign_routing
 from podwire.agents.node.control.versions import version_of_sysctl, wants_of_version
 from podwire.emulator.host.control.wants import WantedDevice, WantedRoute, Wants, one_command
@@ -38,9 +38,9 @@ def deviations(ns: NetNs, daemons: Sequence[Wants], version: int) -> list[Mismat
     compared = [wants_of_version(each, version) for each in compared]
     lacking = mismatches(ns, compared, lambda _: "", everything)
     foreign = (
-        *_sysctls(ns, everything, version),
         *_addresses(ns, everything, version),
         *foreign_routing(ns, everything, version),
+        *_sysctls(ns, everything, version),
         *_set_members(ns, version),
         *_default_denials(ns, version),
     )
@@ -91,9 +91,11 @@ def _sysctls(ns: NetNs, everything: Sequence[Wants], version: int) -> Iterator[D
             continue
         wanted, written = (" ".join(each.split()) for each in (wanted, written))
         commands = [shlex.join(("sysctl", "-w", f"{name}={wanted}"))]
-        if parts[-1] == "disable_ipv6":
+        reason = _exhaustion(ns, name, written)
+        if parts[-1] == "disable_ipv6" and parts[-2] != "default":
             commands += restoring(ns, everything, *([device] if device else ns.devices))
-        repair, reason = one_command(*commands), _exhaustion(ns, name, written)
+            reason = NO_IPV6 if commands[1:] else ""
+        repair = one_command(*commands)
         yield Difference("sysctl", name, wanted, written, repair, reason=reason, device=device)
 
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 MAX_NAMED_CHAINS: Final = 3
 # A daemon that has lost more routes is restarted instead.
 MAX_RESTORED_ROUTES: Final = 4
+NO_IPV6: Final = "that removes IPv6 addresses and routes"
 
 
 def mismatches(
@@ -118,8 +119,11 @@ def _device(
         yield differs("mac", mac, format_mac(link.mac), repair)
     if wanted.mtu and link.mtu != wanted.mtu:
         # Below 1,280 bytes, a device loses its IPv6 addresses and routes.
-        repair = one_command(f"{change} mtu {wanted.mtu}", *restoring(ns, everything, name))
+        is_disabled = ns.kernel.ipv6 and link.up and not ns.devices[name].has_ipv6
+        gone = restoring(ns, everything, name) if is_disabled else []
+        repair = one_command(f"{change} mtu {wanted.mtu}", *gone)
         mtu = differs("mtu", str(wanted.mtu), str(link.mtu), repair)
+        mtu = mtu._replace(reason=NO_IPV6 if gone else "")
         if isinstance(device := ns.devices[name], Vxlan) and wanted.mtu > device.mtu_limit():
             reason = f"the MTU of {device.lower} allows at most {device.mtu_limit()}"
             mtu = mtu._replace(repair="", reason=reason)

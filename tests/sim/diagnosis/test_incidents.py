@@ -98,7 +98,7 @@ async def addresses(cluster: Cluster) -> None:
     strict = "sysctl -w net.ipv4.conf.all.rp_filter=1"
     await sh(cluster, "node-1", f"ip route add 192.0.2.1 dev cni0; {strict}")
     await sh(cluster, "node-0", "ping -c 1 -W 0.3 -I 192.0.2.1 node-1 || true")
-    await named(cluster, "node-1", "192.0.2.1", "node-1", "'192.0.2.1 dev cni0'")
+    await named(cluster, "node-1", "192.0.2.1", "node-1", "'192.0.2.1/32 dev cni0'")
     await sh(cluster, "node-1", "ip route replace 192.0.2.1 dev eth0")
     await healthy(cluster, "node-1", "192.0.2.1")
 

@@ -28,10 +28,11 @@ async def test_a_nic_that_goes_down_removes_the_default_route(podwire_cluster: C
     await sh(cluster, "node-0", "ip link set eth0 down; ip link set eth0 up")
     await asyncio.sleep(90)
     finding = (await cluster.diagnose())[0]
-    assert all(map(finding.cause.count, ("node-0 has no default route", "169.254.1.1")))
+    assert finding.problem == "node-0 has no default route"
     address = (await cluster.get("pod/w1"))["status"]["podIP"]
     for target in (f"{address}:80", "web:80"):
-        assert finding.cause in (await cluster.trace("client", target)).cause
+        cause = (await cluster.trace("client", target)).cause
+        assert all(map(cause.count, (finding.problem, "169.254.1.1"))), cause
     await repair(cluster, finding, 120)
 
 

@@ -1,5 +1,5 @@
 """Explains packets that the kernels of nodes and pods lose, or the links between them.
 
-``checks`` needs no probe, and ``drops`` explains a probe's drop by its reason.  The other modules
-each describe the faults of one part of a kernel, for both.
+``checks`` needs no probe.  ``loss`` is the way of a lost packet; ``foreign_rules`` and ``drops``
+explain it by a user's rule, or by the reason of its drop.
 """

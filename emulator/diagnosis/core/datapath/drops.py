@@ -6,18 +6,18 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.datapath import anomalies, devices, settings
-from podwire.emulator.diagnosis.core.datapath.deviations import (
-    deviations_at,
-    is_larger_mtu,
-    key_of,
-    sentence,
-)
 from podwire.emulator.diagnosis.core.datapath.foreign_rules import unblocking
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.journey import place_of
 from podwire.emulator.diagnosis.core.obstacle import heal_all, reported
 from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.places import machine_with, place_at
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    deviations_at,
+    is_larger_mtu,
+    key_of,
+    sentence,
+)
 from podwire.emulator.net.faults import HEAL_HINT, SNAT_RACE
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
 

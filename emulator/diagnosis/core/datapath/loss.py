@@ -70,7 +70,7 @@ class Loss:
 
     def __init__(self, exchange: Exchange, place: Place, evidence: Evidence) -> None:
         self.exchange = exchange
-        self.place = place
+        self.place: Place = place
         self.evidence = evidence
         self.journey = journey_of(exchange)
         self.end = end = self.journey.end

@@ -7,11 +7,11 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.datapath import foreign_rules
-from podwire.emulator.diagnosis.core.datapath.deviations import describe, deviations_at, key_of
 from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
 from podwire.emulator.diagnosis.core.finding import as_clause
-from podwire.emulator.diagnosis.core.places import is_in, is_router
+from podwire.emulator.diagnosis.core.places import is_in, is_router, place_with
 from podwire.emulator.diagnosis.core.reach import obstacles
+from podwire.emulator.diagnosis.core.routing.deviations import describe, deviations_at, key_of
 from podwire.emulator.diagnosis.core.routing.kernels import obstacle_for
 
 if TYPE_CHECKING:
@@ -36,7 +36,6 @@ class _Guilt(IntEnum):
     CERTAIN = 3
 
 
-_RESOLUTION: Final = ("arp_", "proxy_", "medium_id", "forward", "gc_thresh3", "unres_qlen")
 _SOURCE_CHECKS: Final = ("rp_filter", "accept_local", "route_localnet", "src_valid_mark")
 # By ``Loss.reason``: parts of the names of the sysctls that the kernel consults for it.
 _SYSCTLS: Final = {
@@ -44,10 +43,12 @@ _SYSCTLS: Final = {
     "martian": _SOURCE_CHECKS,
     "ttl_expired": ("ip_default_ttl", "hop_limit"),
     "not_for_us": ("echo_ignore",),
-    "neigh_failed": (*_RESOLUTION, *_SOURCE_CHECKS, ".neigh."),
-    "neigh_queue_full": _RESOLUTION,
+    "neigh_failed": (".neigh.", *_SOURCE_CHECKS),
+    "neigh_queue_full": (".neigh.",),
     "not-sent": ("ip_local_", "ping_group_range"),
 }
+# The sysctls that decide whether a next hop replies to ARP.
+_REPLYING: Final = ("arp_", "proxy_", "medium_id", "forward", *_SOURCE_CHECKS)
 # The sysctls that decide whether a later packet finds its connection.
 _TRACKING: Final = ("nf_conntrack_tcp_", "nf_conntrack_udp_", "nf_conntrack_icmp", "bridge-nf-call")
 
@@ -90,13 +91,18 @@ def _cause(loss: Loss, evidence: Evidence) -> Finding | None:
 def _sysctl(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     name, device = deviation["subject"], deviation.get("device", "")
     if name.endswith("disable_ipv6"):
-        return _Guilt.CERTAIN if _device(loss, place, deviation) else _Guilt.NONE
+        return _without_ipv6(loss, place, deviation)
     if device and device not in loss.devices_at(place):
         return _Guilt.NONE
-    if any(part in name for part in _SYSCTLS.get(loss.reason, ())):
-        # The sender sets the TTL, and both ends take part in resolving an address.
-        is_remote = loss.reason in ("ttl_expired", "neigh_failed")
-        return _Guilt.CERTAIN if place == loss.place else _Guilt(is_remote)
+    if place == loss.place and any(part in name for part in _SYSCTLS.get(loss.reason, ())):
+        return _Guilt.LIKELY if loss.reason == "neigh_failed" else _Guilt.CERTAIN
+    if loss.reason == "neigh_failed" and place != loss.place:
+        is_asked = (
+            place == place_with(loss.evidence, loss.next_hop) or place.node == loss.place.node
+        )
+        return _Guilt.LIKELY if is_asked and any(e in name for e in _REPLYING) else _Guilt.NONE
+    if loss.reason == "ttl_expired":  # the sender sets it
+        return _Guilt(any(part in name for part in _SYSCTLS[loss.reason]))
     is_later = loss.is_reply or loss.exchange.purpose != "connect"
     return _Guilt(is_later and any(part in name for part in _TRACKING))
 
@@ -119,11 +125,10 @@ def _link_layer(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     return _Guilt(loss.reason in reasons and deviation.get("device") in loss.devices_at(place))
 
 
-def _mtu(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
-    # Below its minimum MTU, IPv6 is disabled on a device.
-    if place.version == 6 and int(deviation["found"]) < 1280:
-        return _Guilt.CERTAIN if _device(loss, place, deviation) else _Guilt.NONE
-    return _Guilt.NONE
+def _without_ipv6(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+    """Judge a sysctl or an MTU, which has a ``reason`` if it has disabled IPv6 on a device."""
+    is_disabled = place.version == 6 and deviation["reason"]
+    return _Guilt.CERTAIN if is_disabled and _device(loss, place, deviation) else _Guilt.NONE
 
 
 def _tunnel_entry(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
@@ -168,7 +173,7 @@ def _rules(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
 
 _JUDGES: Final[Mapping[str, Callable[[Loss, Place, Mismatch], _Guilt]]] = {
     "sysctl": _sysctl,
-    "mtu": _mtu,
+    "mtu": _without_ipv6,
     **dict.fromkeys(("missing", "down", "master", "address"), _device),
     **dict.fromkeys(("mac", "hairpin"), _link_layer),
     **dict.fromkeys(("neighbour", "fdb"), _tunnel_entry),

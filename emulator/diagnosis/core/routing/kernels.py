@@ -7,14 +7,8 @@ from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import log_of
-from podwire.emulator.diagnosis.core.datapath.deviations import (
-    is_larger_mtu,
-    key_of,
-    recreating,
-    sentence,
-)
 from podwire.emulator.diagnosis.core.families import version_of
-from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, causing
 from podwire.emulator.diagnosis.core.obstacle import (
     MAX_NAMES,
     MAX_REPAIRED,
@@ -24,7 +18,13 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     reported,
 )
-from podwire.emulator.diagnosis.core.places import is_router
+from podwire.emulator.diagnosis.core.places import is_router, nics_of
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    is_larger_mtu,
+    key_of,
+    recreating,
+    sentence,
+)
 from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
 
 if TYPE_CHECKING:
@@ -54,11 +54,8 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
             continue
         own = [root for root in roots if name in root.nodes or name in root.peers]
         for nic, each in product(own, lacking):
-            if nic.finding.node == name and _OF_NICS.get(nic.finding.kind) == key_of(each):
-                # The node knows everything that went with the interface.
-                remedy = f"Restore it: {on_node(name, [reported(each['repair'])])}"
-                nic.finding = replace(nic.finding, remedy=remedy)
-                nic.deviations.append(each)
+            if nic.finding.node == name and nic.finding.kind in _OF_NICS:
+                _complete(nic, each, evidence)
         groups: dict[tuple[str, str], list[Mismatch]] = {}
         for each in node["mismatches"]:
             if each["kind"] in ("sysctl", "route", "shadow") and is_router(evidence, name):
@@ -84,6 +81,24 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
                 yield found
             else:
                 yield _obstacle(evidence, name, group)
+
+
+def _complete(nic: Obstacle, deviation: Mismatch, evidence: Evidence) -> None:
+    """Give a failed interface the node's repair, which covers everything that went with it."""
+    found, name = nic.finding, nic.finding.node
+    is_lost = found.kind == FindingKind.NIC_ADDRESS and evidence.version == 6
+    if (
+        is_lost
+        and deviation["reason"]
+        and deviation.get("device") in ("", *nics_of(evidence, name))
+    ):
+        problem = sentence(name, deviation)
+        found = causing(replace(found, problem=problem, cause=f"{problem}."), found.consequence)
+    elif _OF_NICS[found.kind] != key_of(deviation):
+        return
+    remedy = f"Restore it: {on_node(name, [reported(deviation['repair'])])}"
+    nic.finding = replace(found, remedy=remedy)
+    nic.deviations.append(deviation)
 
 
 def obstacle_for(place: Place, deviation: Mismatch, found: Sequence[Obstacle]) -> Obstacle | None:

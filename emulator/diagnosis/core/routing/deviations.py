@@ -106,6 +106,10 @@ def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = ""
     kind = _KINDS.get(deviation["subject"].rpartition(".")[2] if topic == "sysctl" else topic)
     if topic == "default" and place.is_machine:
         kind = FindingKind.NO_DEFAULT_ROUTE
+    if topic == "mtu" and not is_larger_mtu(deviation):
+        so = so or f"packets over {deviation['found']} bytes can be lost while small ones pass"
+    elif topic == "default":
+        so = so or "it reaches nothing outside its own subnets"
     others = (place_at(evidence, name) for name in evidence.nodes if name != place.node)
     alike = [
         e for e in others if place.is_machine and e and deviation in deviations_at(e, evidence)
