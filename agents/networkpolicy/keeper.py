@@ -86,6 +86,12 @@ class PolicyKeeper:
         self._own = {key: own for key, own in self._own.items() if ip not in own[0]}
         self._changed.set()
 
+    def rewrite(self) -> None:
+        """Write all rules and sets again soon, which others may have changed."""
+        for table in self._tables:
+            table.invalidate()
+        self._changed.set()
+
     def chains(self) -> list[WantedChain]:
         """Return the chains that it has written, for ``podwire diagnose``."""
         return [each for table in self._tables for each in table.chains()]

@@ -8,11 +8,17 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.flannel.parts.node import FlannelNetwork
 from podwire.agents.networkpolicy.core.policies import Layout
 from podwire.agents.networkpolicy.keeper import PolicyKeeper
+from podwire.emulator.host.control.wants import Wants, restart_command
+from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.agents.flannel.daemon import FlannelConfig
     from podwire.agents.kubelet.core.spec import PodSpec
     from podwire.agents.kubelet.sandbox import PodAttachment, PodNetwork
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.role import RoleEnv
 
 LAYOUT: Final = Layout("network-policies", "cni0", "POD-POLICY", "policy-")
 
@@ -35,6 +41,18 @@ class FlannelWithPolicies(FlannelNetwork):
             policies = self._policies.run(machine.config.kubeconfig, machine.servers)
             group.create_task(policies, name="flannel.policies")
             await super().run(daemon_env)
+
+    async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
+        try:
+            await super()._run_flanneld(flannel, env)
+        finally:
+            # The policy controller has no unit, so restarting flanneld repairs its rules.
+            self._policies.rewrite()
+
+    def wants(self) -> Sequence[Wants]:
+        """Also the chains of the policies."""
+        own = Wants(FLANNELD, restart_command(FLANNELD), chains=self._policies.chains())
+        return [*super().wants(), own]
 
 
 class _PolicedPods:
