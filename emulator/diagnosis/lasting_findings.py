@@ -76,7 +76,8 @@ async def underlying(
     for each in outcomes.with_outcomes(lost, evidence.origin or evidence):
         is_own = each.node in ends and each.subject.kind != "Pod"
         if finding.kind == FindingKind.POD_PROBE:
-            is_own = any(finding.problem in effect for effect in each.effects)
+            is_own = each.subject == finding.subject and each.kind != FindingKind.MTU
+            is_own |= any(finding.problem in effect for effect in each.effects)
         if is_own and each.depth <= Depth.KERNEL and not each.is_note:
             return with_effect(each, finding.cause)
     return finding

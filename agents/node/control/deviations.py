@@ -77,6 +77,9 @@ def _pod_link_wants(root: NetNs, daemons: Sequence[Wants]) -> Wants:
                 devices[end.name] = WantedDevice(end.name, link.mtu, pod=end.pod)
             if end.master in root.devices:
                 devices[end.master] = WantedDevice(end.master, link.mtu)
+    for port in root.links() if devices else ():
+        if port.master in devices and port.mtu < devices[port.master].mtu:
+            del devices[port.master]  # it follows that port
     return Wants("cni", devices=[each for each in devices.values() if root.devices[each.name].up])
 
 

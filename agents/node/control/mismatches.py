@@ -119,11 +119,13 @@ def _device(
         yield differs("mac", mac, format_mac(link.mac), repair)
     if wanted.mtu and link.mtu != wanted.mtu:
         # Below 1,280 bytes, a device loses its IPv6 addresses and routes.
-        is_disabled = ns.kernel.ipv6 and link.up and not ns.devices[name].has_ipv6
-        gone = restoring(ns, everything, name) if is_disabled else []
+        # A bridge follows the MTU of its ports.
+        carrier = link.master or name
+        is_disabled = ns.kernel.ipv6 and link.up and not ns.devices[carrier].has_ipv6
+        gone = restoring(ns, everything, carrier) if is_disabled else []
         repair = one_command(f"{change} mtu {wanted.mtu}", *gone)
         mtu = differs("mtu", str(wanted.mtu), str(link.mtu), repair)
-        mtu = mtu._replace(reason=NO_IPV6 if gone else "")
+        mtu = mtu._replace(reason=NO_IPV6, device=carrier, pod=0) if gone else mtu
         if isinstance(device := ns.devices[name], Vxlan) and wanted.mtu > device.mtu_limit():
             reason = f"the MTU of {device.lower} allows at most {device.mtu_limit()}"
             mtu = mtu._replace(repair="", reason=reason)

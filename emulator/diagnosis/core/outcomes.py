@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.finding import (
     about_machine,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.journey import journey_of
+from podwire.emulator.diagnosis.core.journey import ROOT, journey_of
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import is_intended
@@ -71,7 +71,10 @@ def _way_of_failing(exchange: Exchange) -> object:
     if end is None:
         return exchange.address, exchange.port
     what = end["rule"]["text"] if end["rule"] else end["header"]["dst"]
-    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what
+    # A kubelet's probe has consequences of its own.
+    is_local = exchange.steps[0]["netns"] == ROOT and exchange.steps[0]["node"] == end["node"]
+    probed = exchange.address if is_local and exchange.address == exchange.endpoint else ""
+    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what, probed
 
 
 def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
@@ -147,7 +150,7 @@ def _with_consequences(
         if each.kind == FindingKind.SESSION_DOWN:
             return {each.node, each.peer} == ends
         is_probed = each.subject == (target.kind, target.name, target.namespace) and len(ends) == 1
-        return is_probed and each.kind == FindingKind.POD_PROBE
+        return (is_probed or each.subject == root.subject) and each.kind == FindingKind.POD_PROBE
 
     merged = replace(root, effects=(*root.effects, *(e.cause for e in found if follows(e))))
     return [merged if each is root else each for each in found if not follows(each)]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.sim.diagnosis.test_datapath import Fault, apply_remedy, check
-from tests.support.cluster.diagnosis import pod, set_scene, sh
+from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -109,3 +110,24 @@ async def test_foreign_state_is_blamed_only_for_what_policies_allow(
     await apply_remedy(cluster, trace.remedy)
     assert (await cluster.trace("client", "w1:80")).delivered
     assert not (await cluster.trace("other", "w1:80")).delivered
+
+
+@pytest.mark.podwire(time="virtual", file=Path(__file__).with_name("flannel-policies.yaml"))
+async def test_flushed_policy_rules_and_a_failing_probe(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    probe = {"httpGet": {"port": 80}, "periodSeconds": 1}
+    await cluster.apply([pod("ready", "node-1", "nginx", readinessProbe=probe), service("ready")])
+    await cluster.apply(policy("client"))
+    await cluster.wait("service/ready", "served")
+    for script, target, fact in (
+        ("iptables -I OUTPUT -o cni0 -p tcp -j DROP", "ready:80", "filter OUTPUT rule 1"),
+        ("iptables -F", "w1:80", "node-1's table filter lacks flanneld's rules"),
+    ):
+        await sh(cluster, "node-1", script)
+        await asyncio.sleep(70)  # of virtual time, in which the daemons restore what they can
+        trace = await cluster.trace("client", target)
+        assert fact in trace.cause, trace.text
+        await apply_remedy(cluster, trace.remedy)
+        await asyncio.sleep(10)
+        assert (await cluster.trace("client", target)).delivered

@@ -106,7 +106,9 @@ def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = ""
     kind = _KINDS.get(deviation["subject"].rpartition(".")[2] if topic == "sysctl" else topic)
     if topic == "default" and place.is_machine:
         kind = FindingKind.NO_DEFAULT_ROUTE
-    if topic == "mtu" and not is_larger_mtu(deviation):
+    if topic == "mtu" and deviation["reason"]:
+        kind = FindingKind.ADDRESS_MISSING
+    elif topic == "mtu" and not is_larger_mtu(deviation):
         so = so or f"packets over {deviation['found']} bytes can be lost while small ones pass"
     elif topic == "default":
         so = so or "it reaches nothing outside its own subnets"
