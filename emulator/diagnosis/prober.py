@@ -79,7 +79,7 @@ class Prober:
         self.probes: list[Probed] = []
         self.notes: list[str] = []
         self._mtus: dict[tuple[str, int], None] = {}
-        # The endpoints and next hops that working probes have met.
+        # The endpoints and next hops that the probes have met.
         self._links: set[tuple[str, str]] = set()
         self._share = 0.0
 
@@ -170,7 +170,8 @@ class Prober:
                 break
             await asyncio.sleep(DNS_POLL_S)
             found = await resolve(DNS_POLL_S) or found
-        if found["error"] == "unreachable" and await self._has_endpoints(found["servers"]):
+        is_rejected = found["error"] == "unreachable" and found["servers"]
+        if is_rejected and (await self.targets.endpoints(found["servers"][0], DNS_PORT)).total:
             for _ in range(DNS_RULES_POLLS):
                 await asyncio.sleep(DNS_POLL_S)
                 found = await resolve(self._timeout_s) or found
@@ -241,9 +242,6 @@ class Prober:
         addresses = dict.fromkeys(ip for each in outcomes for ip in each["addresses"])
         return {**(failed or outcomes)[0], "addresses": [*addresses]}
 
-    async def _has_endpoints(self, servers: Sequence[str]) -> bool:
-        return bool(servers) and (await self.targets.endpoints(servers[0], DNS_PORT)).total > 0
-
     async def _query(
         self, found: LookupOutcome, count: int, timeout_s: float
     ) -> list[list[Probed]]:
@@ -295,7 +293,8 @@ class Prober:
         is_balanced = bool(tried - {ip for ip, _ in servers})
         # Session affinity ends, and the next endpoint can be any.
         if is_balanced and (direct := [each for each in direct if each[0] not in tried]):
-            found += await self._explore(await send(direct), dict.fromkeys(direct, 1), send)
+            probes = [*chain(*found), *await send(direct)]
+            found = await self._explore(probes, sought | dict.fromkeys(direct, 1), send)
         if is_balanced and (count := len(tried) + len(direct)) < total:
             why = (
                 f"trace tries at most {MAX_ENDPOINTS}"
@@ -303,7 +302,9 @@ class Prober:
                 else "this client's probes were sent to no other"
             )
             self.notes.append(f"{count} of {total} endpoints were tried: {why}")
-        self._links = {*links_of(e for own in found for e in own if not e.exchange.failed)}
+        # After a random loss, each further connection could fail by bad luck.
+        if not _has_failed([*chain(*found)]):
+            self._links = {*links_of(chain(*found))}
         return found
 
     def _may_be_delayed(self, probe: Probed) -> bool:
@@ -345,7 +346,7 @@ class Prober:
         sender = self.sender
         timeout_s = self._timeout_s + 3 * (connect.round_trip_s or 0.0)
         address, port = connect.address, connect.port
-        if sender.client.pod and self._balances(connect):
+        if sender.client.pod and sum(at == address for at, _ in self._links) > 1:
             address, port = connect.endpoint, connect.endpoint_port
         opening = await sender.plan(address, port, udp=False)
         plans = await sender.source.probe_hold(opening, timeout_s)
@@ -377,9 +378,6 @@ class Prober:
             )
             for each in found
         ]
-
-    def _balances(self, connect: Exchange) -> bool:
-        return sum(address == connect.address for address, _ in self._links) > 1
 
     async def _one_way(self, node: str, plan: PlannedProbe, timeout_s: float) -> Probed | None:
         """Send a full-size segment, and smaller ones as path MTU discovery would."""

@@ -150,12 +150,7 @@ class Sender:
                 # The others may have taken other next hops.
                 found[1:] = (e._replace(exchange=replace(e.exchange, steps=())) for e in found[1:])
             if not await self._widen(found):
-                return [each._replace(is_stranded=self._is_stranded(each)) for each in found]
-
-    def _is_stranded(self, probe: Probed) -> bool:
-        hops = (self._owners.get(step["next_hop"]) for step in probe.exchange.steps)
-        # A node that a router still takes for a next hop loses only some flows, too.
-        return bool(self.routers) and any(name in self.silent for name in hops)
+                return found
 
     async def _widen(self, found: Sequence[Probed]) -> bool:
         """Include the machines on which steps may be missing; True if there are any."""

@@ -29,7 +29,7 @@ from podwire.emulator.kube.client.resource import (
 )
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
-from podwire.emulator.userland.ingress.core.rules import upstream_name
+from podwire.emulator.userland.ingress.core.rules import service_of_upstream
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -330,13 +330,7 @@ class Targets:
     async def service_of(self, upstream: str) -> tuple[str, str]:
         """Return the name and namespace of the Service for an Ingress controller's upstream."""
         with contextlib.suppress(PodwireError, OSError):
-            for service in (await self._api.list(SERVICES)).items:
-                name, namespace = service["metadata"]["name"], service["metadata"]["namespace"]
-                ports = (
-                    e.get(key) for e in items(service, "spec", "ports") for key in ("name", "port")
-                )
-                if any(upstream == upstream_name(namespace, name, each) for each in ports):
-                    return name, namespace
+            return service_of_upstream(upstream, (await self._api.list(SERVICES)).items)
         return upstream, ""
 
     async def has_dns(self) -> bool:

@@ -37,7 +37,7 @@ from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Container, Iterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Container, Iterator, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.evidence import Evidence
@@ -98,14 +98,9 @@ async def trace(
     if client.ip:
         options = _options(injector, status, timeout_s, insecure)
         async with Sender(status, transport, client) as sender:
-            found = await _probe(Prober(sender, targets, options), wanted)
-            versions = found.attempt.lookup.versions if found.attempt.lookup else ()
-            for other in () if version else {*versions} - {targets.version}:
-                if (own := client.of_version(other)).ip:
-                    names = targets.of_version(other)
-                    prober = Prober(sender.of_client(own), names, options)
-                    second = await _probe(prober, await names.target(target, udp=udp))
-                    found = _preferred({targets.version: found, other: second}, versions)
+            found = await _probe(prober := Prober(sender, targets, options), wanted)
+            if not version and (lookup := found.attempt.lookup):
+                found = await _preferred(found, lookup.versions, prober, udp)
         attempt, probes, notes = found.attempt, found.probes, [*found.notes]
         reached = {*sender.nodes, *sender.silent}
     if client.ip and Traced(attempt, probes, {}, None).delivered:
@@ -145,15 +140,20 @@ async def _probe(prober: Prober, wanted: Target) -> Traced:
     return Traced(attempt, prober.probes, {}, None, notes=prober.notes)
 
 
-def _preferred(results: Mapping[int, Traced], versions: Sequence[int]) -> Traced:
-    """Return the result of the IP version that the client tries first."""
-    first = results[versions[0]]
-    notes = (
-        f"the client prefers IPv{versions[0]}; over IPv{each}: {results[each].outcome}"
-        for each in versions[1:]
-        if results[each].delivered != first.delivered
-    )
-    return replace(first, notes=[*first.notes, *notes])
+async def _preferred(first: Traced, versions: Sequence[int], like: Prober, udp: bool) -> Traced:
+    """Probe the other IP version of a name, and return the result of the first of ``versions``."""
+    other = 4 if like.targets.version == 6 else 6
+    client, names = like.sender.client.of_version(other), like.targets.of_version(other)
+    if other not in versions or not client.ip:
+        return first
+    wanted = await names.target(first.attempt.destination.label, udp=udp)
+    second = await _probe(Prober(like.sender.of_client(client), names, like.options), wanted)
+    if versions[0] == other:
+        first, second = second, first
+    if len(versions) == 1 or first.delivered == second.delivered:
+        return first
+    note = f"the client prefers IPv{versions[0]}; over IPv{versions[1]}: {second.outcome}"
+    return replace(first, notes=[*first.notes, note])
 
 
 async def _evidence_of_failure(

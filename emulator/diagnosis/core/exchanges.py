@@ -26,15 +26,13 @@ class Probed(NamedTuple):
     exchange: Exchange
     # An ICMP error or a RST counts, too.
     answered: bool
-    # Whether a packet was sent to a next hop that does not run, and so left no drop.
-    is_stranded: bool = False
     # Of an HTTP request: the steps that opened its connection.
     handshake: Sequence[Step] = ()
 
     @property
     def has_ended(self) -> bool:
         """Whether the probe or its reply is known to be lost, and not just late."""
-        return self.is_stranded or is_dropped(self.exchange.steps)
+        return is_dropped(self.exchange.steps)
 
 
 def is_dropped(steps: Sequence[Step]) -> bool:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.kube.client.resource import CONFIGMAPS
 from podwire.emulator.map.core.probe.legs import path_of
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, set_scene, sh
 
@@ -99,6 +100,15 @@ async def test_one_of_two_dns_replicas(podwire_cluster: Cluster) -> None:
     # The resolver asks the next server, so a silent one only delays it.
     await sh(cluster, "client", "echo nameserver 10.3.0.53 >> /etc/resolv.conf")
     await until_healthy(cluster, "client", "web:80")
+
+    # Only a new replica has the changed Corefile before the others reload it.
+    stale = "hosts {\n 10.3.255.1 web.default.svc.cluster.local\n fallthrough\n }\n errors"
+    config = json.loads(await sh(cluster, "node-0", f"{kubectl} get configmap coredns -o json"))
+    patch = {"data": {"Corefile": config["data"]["Corefile"].replace("errors", stale)}}
+    await cluster._api.client.patch(CONFIGMAPS, "kube-system", "coredns", patch)
+    await sh(cluster, "node-0", f"{kubectl} scale deployment coredns --replicas=3")
+    await until_healthy(cluster, "client", "10.3.0.10:53", "3 of 3 endpoints")
+    await partly_failing(cluster, "web:80", "10.3.255.1", "hosts")
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, ip_family="dual")

@@ -204,12 +204,23 @@ def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Ba
         if (endpoint.get("conditions") or {}).get("ready") is not False
         for address in endpoint["addresses"]
     ]
-    return Backend(upstream_name(namespace, name, requested), tuple(sorted(addresses)))
+    return Backend(_upstream_name(namespace, name, requested), tuple(sorted(addresses)))
 
 
-def upstream_name(namespace: str, service: str, port: object) -> str:
-    """Return the name of the group of servers for a Service's port, given by name or number."""
+def _upstream_name(namespace: str, service: str, port: object) -> str:
     return f"{namespace}-{service}-{port}"
+
+
+def service_of_upstream(upstream: str, services: Iterable[Mapping[str, Any]]) -> tuple[str, str]:
+    """Return the name and namespace of a ``Backend``'s Service; its own name if there is none."""
+    for service in services:
+        name, namespace = name_of(service), namespace_of(service)
+        for port in service["spec"].get("ports") or ():
+            if any(
+                upstream == _upstream_name(namespace, name, port.get(k)) for k in ("name", "port")
+            ):
+                return name, namespace
+    return upstream, ""
 
 
 def _number(piece: Mapping[str, Any], name: str) -> int:
