@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.attempt import Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
+from podwire.emulator.diagnosis.core.exchanges import arrival
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
     Finding,
@@ -66,8 +67,7 @@ def _of_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
     probes = [each for each in attempt.exchanges if (each.address, each.port, each.protocol) in own]
     if service is None or not probes:
         return None
-    is_closed = any(each.get("reason") == "no_socket" for each in steps)
-    reviews = evidence.dns_reviews if is_closed or not any(e.failed for e in probes) else {}
+    reviews = evidence.dns_reviews if all(arrival(each.steps) for each in probes) else {}
     return server.why_down(service, evidence) or server.why_wrong(reviews, evidence)
 
 
