@@ -27,6 +27,8 @@ NEWER_FIELDS = {
     "delays",
     "qdisc_loses",
     "session",
+    "deviations",
+    "assigned",
 }
 
 
