@@ -133,7 +133,8 @@ def with_outcomes(lost: Iterable[Loss], evidence: Evidence) -> list[Finding]:
 
 def joined(checked: Sequence[Finding], earlier: Iterable[Finding]) -> list[Finding]:
     """Add the earlier findings that the checks do not have now."""
-    others = (each for each in earlier if not any(_is_same(each, one) for one in checked))
+    known = {mark for each in checked for mark in _marks(each)}
+    others = (each for each in earlier if known.isdisjoint(_marks(each)))
     return causes.ranked((*checked, *others))
 
 
@@ -178,9 +179,11 @@ def _is_valid(cause: Finding, attempt: Attempt) -> bool:
 
 def _is_same(cause: Finding, other: Finding) -> bool:
     """Whether two findings describe one fault, perhaps for different flows."""
-    if cause.problem == other.problem or (cause.kind, cause.subject) == (other.kind, other.subject):
-        return True
-    return cause.remedy == other.remedy
+    return not _marks(cause).isdisjoint(_marks(other))
+
+
+def _marks(finding: Finding) -> set[object]:
+    return {finding.problem, finding.remedy, (finding.kind, finding.subject)}
 
 
 def _what_fails(loss: Loss) -> str:
