@@ -330,7 +330,7 @@ async def test_kube_proxy_is_down(podwire_cluster: Cluster, change: str) -> None
         pytest.param(
             "iptables -t nat -F", "table nat lacks kube-proxy's rules", id="nat-table-flushed"
         ),
-        pytest.param("iptables -t nat -I PREROUTING -p tcp -j ACCEPT", "bypasses", id="bypass"),
+        pytest.param("iptables -t nat -I PREROUTING -p tcp -j ACCEPT", "bypass", id="bypass"),
     ],
 )
 async def test_rules_do_not_apply(podwire_cluster: Cluster, fault: str, fact: str) -> None:
