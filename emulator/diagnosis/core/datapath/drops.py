@@ -55,7 +55,8 @@ def _too_big(loss: Loss, drop: Step) -> Finding:
     if changed:
         # A bridge's MTU follows those of its ports.
         at, mtu = min(changed, key=lambda each: (is_larger_mtu(each[1]), not each[1]["pod"]))
-        cause += f" ({sentence(at, mtu)})"
+        if (at, mtu["subject"]) != (place, device and device["name"]):
+            cause += f" ({sentence(at, mtu)})"
         remedies.append(f"restore the MTU: {at.command(reported(mtu['repair']))}")
     lost = next((step for step in errors if step["event"] == "drop"), None)
     blocker = lost and place_at(evidence, *place_of(lost))
