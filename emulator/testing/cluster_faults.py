@@ -99,9 +99,9 @@ class ClusterFaults(ClusterObjects):
     async def diagnose(self, *, notes: bool = False) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
 
-        No packet is sent: the findings are derived from the API's objects and from the state of
-        each node's kernel and daemons.  The list is empty for a healthy cluster.  With ``notes``,
-        it also has the states that are unusual but valid, which have ``is_note``.
+        No packet is sent: the nodes follow imagined connections, and the causes are derived from
+        the API's objects and the state of kernels and daemons.  The list is empty for a healthy
+        cluster.  With ``notes``, it also has the unusual but valid states, which have ``is_note``.
         """
         machines = self._machines
         findings, _ = await settled_findings(self._api.client, machines.status, machines.transport)
