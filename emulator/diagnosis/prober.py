@@ -10,7 +10,13 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
-from podwire.emulator.diagnosis.core.choices import LOSS_PROBES, further_probes, links_of, summarize
+from podwire.emulator.diagnosis.core.choices import (
+    LOSS_PROBES,
+    further_probes,
+    is_failure_certain,
+    links_of,
+    summarize,
+)
 from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, requested
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.targets import DEFAULT_PORTS
@@ -40,11 +46,11 @@ MAX_ENDPOINTS: Final = 128
 # Endpoints of a larger Service are probed directly, unless these probes happen to reach them.
 MAX_BALANCED: Final = 16
 # The probes of a round, and of all rounds, with which untried choices are sought.
-MAX_ROUND: Final = 256
+MAX_ROUND: Final = 32
 MAX_PROBES: Final = 1536
 # The same for connections that the application sees, and those that measure a failure's share.
 MAX_CONNECTION_ROUNDS: Final = 16
-SHARE_CONNECTIONS: Final = 12
+SHARE_CONNECTIONS: Final = 8
 MAX_REQUESTS: Final = 32
 # Repetitions of a lookup whose queries are only sometimes lost, or for each server that can answer.
 MAX_LOOKUPS: Final = 12
@@ -133,11 +139,12 @@ class Prober:
             for each in new:
                 found[each.exchange.address, each.exchange.port].append(each)
             count += len(new)
-            may_work = any(not each.exchange.failed for own in found.values() for each in own)
+            has_passed = not all(each.exchange.failed for each in chain(*found.values()))
+            is_decided = not has_passed or any(map(is_failure_certain, found.values()))
             more = [
                 server
                 for server, own in found.items()
-                for _ in range(further_probes(own, endpoints[server], may_work=may_work))
+                for _ in range(further_probes(own, endpoints[server], is_decided=is_decided))
             ]
             if more and count >= MAX_PROBES:
                 self.notes.append(f"some paths may be untried after {count} probes")
@@ -253,7 +260,9 @@ class Prober:
         send = partial(
             self.sender.send, "lookup", timeout_s=timeout_s, udp=True, question=found["question"]
         )
-        first = await send(servers * math.ceil(count / len(servers))) if servers else ()
+        first = await send(servers * math.ceil(count / len(servers))) if servers else []
+        if count < LOSS_PROBES and _has_failed(first):
+            first += await send(servers * math.ceil(LOSS_PROBES / len(servers)))
         return await self._explore(first, {at: each.total for at, each in behind.items()}, send)
 
     # Connections

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call, Handler
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.sock.ping import PingSocket
     from podwire.emulator.net.stack.trace import TraceBuffer
 
@@ -123,6 +124,17 @@ class Tracer:
             timer.cancel()
             end()
 
+    def _namespace_of(self, address: str) -> NetNs:
+        """Return the namespace of a source address, even if its pod has lost the address."""
+        try:
+            return probes.namespace_of(self._kernel, parse_address(address))
+        except UsageError:
+            kubelet = self._services.kubelet
+            for worker in kubelet.workers.values() if kubelet else ():
+                if worker.sandbox is not None and address in worker.sandbox.ips:
+                    return worker.sandbox.ns
+            raise
+
     # Single packets
 
     async def probe_plan(self, call: Call) -> PlannedProbe:
@@ -136,7 +148,7 @@ class Tracer:
             "question": call.param("question", str, ""),
         }
         parse_address(request["dst"])
-        ns = probes.namespace_of(self._kernel, parse_address(src))
+        ns = self._namespace_of(src)
         sock = None
         if not request["port"]:
             if len(self._pings) >= MAX_PLANNED_PINGS:
@@ -169,7 +181,7 @@ class Tracer:
                 task.cancel()
 
     async def _send(self, probe: Probe, timeout_s: float) -> ProbeOutcome:
-        ns = probes.namespace_of(self._kernel, parse_address(probe.src))
+        ns = self._namespace_of(probe.src)
         began = self._env.clock.monotonic()
         if probe.kind == "tcp":
             result = await probes.send_tcp(ns, probe, timeout_s)
@@ -212,7 +224,7 @@ class Tracer:
         """Serve ``NodeClient.probe_request``."""
         from podwire.agents.node.control.client_probes import request
 
-        ns = probes.namespace_of(self._kernel, parse_address(call.param("src", str)))
+        ns = self._namespace_of(call.param("src", str))
         network = StackNetwork(ns)
         network.iss = call.param("number", int, None)
         return await request(
@@ -237,7 +249,7 @@ class Tracer:
         from podwire.agents.node.control import full_size
 
         probe, timeout_s = _parse(call.param("probe", dict)), call.param("timeout_s", float)
-        ns = probes.namespace_of(self._kernel, parse_address(probe.src))
+        ns = self._namespace_of(probe.src)
         connection = await full_size.connect(ns, probe, timeout_s)
         if connection is None:
             return []

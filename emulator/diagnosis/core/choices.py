@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 RETRANSMITTED_S: Final = 0.9
 # With 30 % loss in one direction, all of them pass in less than one trace of a thousand.
 LOSS_PROBES: Final = 20
+# A path that loses half of its probes at random fails this often in a row in 1 of 4,000 traces.
+CONFIRMATIONS: Final = 12
 # The fewest probes with which an untried choice is sought.
 MIN_ROUND: Final = 4
 
@@ -88,10 +90,19 @@ def _persistent(probes: Sequence[Probed]) -> dict[int, frozenset[Choice] | None]
     return found
 
 
-def further_probes(probes: Sequence[Probed], endpoints: int, *, may_work: bool) -> int:
-    """Return how many more probes an address needs; ``may_work`` if any probe has passed."""
-    doubts = Counter(each for each in _persistent(probes).values() if each is not None)
-    if may_work and any(count < LOSS_PROBES for count in doubts.values()):
+def is_failure_certain(probes: Sequence[Probed]) -> bool:
+    """Whether the probes to an address show a failure that more of them would not change."""
+    persistent = _persistent(probes)
+    working = {*links_of(each for each in probes if not each.exchange.failed)}
+    # Paths that differ elsewhere can share the link that fails.
+    links = (link for at in persistent for link in {*links_of([probes[at]])} - working)
+    counts = Counter((*persistent.values(), *links))
+    return None in counts or max(counts.values(), default=0) >= CONFIRMATIONS
+
+
+def further_probes(probes: Sequence[Probed], endpoints: int, *, is_decided: bool) -> int:
+    """Return how many more probes an address needs; after a failure, only to count endpoints."""
+    if not is_decided and _persistent(probes):
         return max(len(probes), LOSS_PROBES)
     made: dict[Choice, list[str]] = defaultdict(list)
     for each in probes:
@@ -101,6 +112,8 @@ def further_probes(probes: Sequence[Probed], endpoints: int, *, may_work: bool) 
         # A fair choice among n misses one with the probability n / e^(count / n).  One that still
         # does is not made for each connection, as with a hash of only the addresses.
         n = chooser.options or endpoints
+        if is_decided and chooser.flow:
+            continue
         if len({*chosen}) < n and len(chosen) < n * (math.log(n) + 9):
             return max(sum(bool(each.exchange.steps) for each in probes), MIN_ROUND)
     return 0
