@@ -87,6 +87,11 @@ class Exchange:
         """Whether the client would see an error."""
         return self.result not in ("ok", "no-reply")
 
+    @property
+    def receiver(self) -> tuple[str, int]:
+        """The address and port that the packet had after all translation."""
+        return self.endpoint or self.address, self.endpoint_port or self.port
+
 
 @dataclass(frozen=True, slots=True)
 class Lookup:

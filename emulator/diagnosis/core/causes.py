@@ -24,6 +24,7 @@ from podwire.emulator.diagnosis.core.explainers.proxies import (
     explain_outdated_policy,
 )
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
+from podwire.emulator.diagnosis.core.explainers.service_failures import explain_other_family
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
@@ -34,7 +35,6 @@ from podwire.emulator.diagnosis.core.reach import obstacles, survey
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
-from podwire.emulator.diagnosis.core.services.other_family import explain_other_family
 from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
 
 if TYPE_CHECKING:

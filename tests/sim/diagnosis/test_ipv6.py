@@ -198,7 +198,7 @@ async def test_a_readiness_probe_of_the_wrong_ip_family(podwire_cluster: Cluster
     await asyncio.sleep(15)
     traced = await cluster.trace("node-0", "service/old:80")
     for found in (traced, (await cluster.diagnose())[0]):
-        assert "is refused, because the server listens on 0.0.0.0 for IPv4 only" in found.cause
+        assert "refused), because the server listens on 0.0.0.0 for IPv4 only" in found.cause
         assert "[::]:80" in found.remedy
 
 

@@ -112,7 +112,7 @@ CASES = {
         ("pod p listens on 127.0.0.1 only",),
         "0.0.0.0",
     ),
-    "wrong-service-port": misuse([], "web:81", "no port 81", "80/TCP", remedy="port 80"),
+    "wrong-service-port": misuse([], "web:81", "no port 81", "80/TCP", remedy="web:80"),
     "wrong-protocol": Case(
         [service("s", "web", ports=[{"port": 80, "protocol": "UDP"}])],
         ("port 80 for UDP only",),
@@ -121,10 +121,14 @@ CASES = {
     ),
     "ping-to-service": misuse([], "web", "does not reply to pings", remedy="web:80"),
     "node-port-on-cluster-ip": misuse(
-        [service("s", "web", **NODE_PORT)], "s:30080", "on nodes", "port is 80"
+        [service("s", "web", **NODE_PORT)], "s:30080", "no port 30080", "80/TCP (nodePort 30080)"
     ),
     "service-port-on-node": misuse(
-        [service("s", "web", **NODE_PORT)], "node-2:80", "port 30080, not 80", remedy="node-2:30080"
+        [service("s", "web", **NODE_PORT)],
+        "node-2:80",
+        "No Service has the nodePort 80",
+        "80/TCP (nodePort 30080)",
+        remedy="node-2:30080",
     ),
     "external-policy-local": misuse(
         [service("s", "web", externalTrafficPolicy="Local", **NODE_PORT)],
@@ -167,7 +171,8 @@ CASES = {
     ),
     "selector-key": Case([service("s", selector={"ap": "web"})], ("ap=web", "w1 has app=web")),
     "selector-extra-label": Case(
-        [service("s", selector={"app": "web", "tier": "front"})], ("w1", "no label tier")
+        [service("s", selector={"app": "web", "tier": "front"})],
+        ("app=web,tier=front", "w1 has app=web"),
     ),
     "image": Case(backend("ngnix"), ("cannot pull the image ngnix",)),
     "unschedulable": Case(
@@ -184,7 +189,7 @@ CASES = {
             livenessProbe={"tcpSocket": {"port": 81}, "periodSeconds": 1, "failureThreshold": 1},
             readinessProbe={"tcpSocket": {"port": 80}, "initialDelaySeconds": 60},
         ),
-        ("keeps being restarted", "liveness probe of port 81 is refused"),
+        ("keeps being restarted", "liveness probe of port 81 fails", "connection refused"),
     ),
     "missing-secret": Case(
         backend(envFrom=[{"secretRef": {"name": "key"}}]), ("cannot start", '"key" not found')
@@ -318,7 +323,7 @@ async def test_kube_proxy_is_down(podwire_cluster: Cluster, change: str) -> None
             await cluster.apply(pod("w2", "node-1", "nginx", "web"))
             await cluster.delete("pod/w1")
             await cluster.wait("pod/w1", "delete")
-            target, facts = "web:80", ["still sends", old, "gone"]
+            target, facts = "web:80", ["still sends", old, "former endpoint"]
         assert_cause(await cluster.trace("client", target), "kube-proxy", "node-0", *facts)
     await assert_recovers(cluster, target)
 

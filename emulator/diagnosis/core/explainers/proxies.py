@@ -39,7 +39,7 @@ def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Findi
     if frontend is None or not node:
         return None
     endpoints = {(x.ip, x.port) for x in endpoints_of(frontend.service, frontend.port, evidence)}
-    ip, port = exchange.endpoint or exchange.address, exchange.endpoint_port or exchange.port
+    ip, port = exchange.receiver
     name, steps = label(frontend.service), _steps_at(node, exchange)
     if not endpoints:
         return None
@@ -50,13 +50,11 @@ def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Findi
             return None
         effect = f"{node} lacks the rules that make the replies of Service {name} return"
     elif (ip, port) != (exchange.address, exchange.port):
-        is_used = ip in evidence.pods_by_address or ip in evidence.owners
-        what = "which is no longer an endpoint" if is_used else "a pod that is gone"
-        effect = f"{node} still sends Service {name} to {join_host_port(ip, port)}, {what}"
-    elif any(_is_dropped_by(each, RuleOwner.KUBE_PROXY) for each in steps):
-        effect = f"{node} rejects connections to Service {name}"
-    elif _has_passed(steps):
-        effect = f"{node} has no rule for Service {name}"
+        effect = (
+            f"{node} still sends Service {name} to {join_host_port(ip, port)}, a former endpoint"
+        )
+    elif _has_passed(steps) or any(_is_dropped_by(x, RuleOwner.KUBE_PROXY) for x in steps):
+        effect = f"{node} has no rule for Service {name} that forwards to an endpoint"
     else:
         return None
     return _specified(why_stale(evidence, node), effect)

@@ -8,21 +8,20 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
-    container_ports,
     external_addresses,
     has_finished,
     kubectl,
     label,
     listed,
     machine_of,
-    patch,
     ports_of,
     protocol_of,
     selected_pods,
     subject,
 )
-from podwire.emulator.diagnosis.core.services.listeners import set_protocol
+from podwire.emulator.diagnosis.core.services.endpoints import set_protocol
 from podwire.emulator.diagnosis.core.services.sockets import serves
+from podwire.emulator.kube.apimachinery.hostports import host_ports
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.net.addr import format_ip
 
@@ -108,51 +107,49 @@ def not_routed(client: Client, ip: str, evidence: Evidence) -> Finding | None:
     return None
 
 
+def _mapping(port: Object) -> str:
+    """Describe a port of a Service, with the numbers that a client may mistake for it."""
+    fields = (
+        each for each in ("targetPort", "nodePort") if port.get(each, 0) not in (0, port["port"])
+    )
+    others = ", ".join(f"{each} {port[each]}" for each in fields)
+    return f"{port['port']}/{protocol_of(port).upper()}" + (f" ({others})" if others else "")
+
+
 def wrong_service_port(service: Object, exchange: Exchange, evidence: Evidence) -> Finding:
     """Explain that a Service's address was used with a port or protocol that it does not have."""
-    name, ports, number = label(service), ports_of(service), exchange.port
-    shown = listed(f"{each['port']}/{protocol_of(each).upper()}" for each in ports) or "none"
-    usable = [each for each in ports if protocol_of(each) == exchange.protocol] or ports
-    remedy = (
-        f"Use port {' or '.join(str(each['port']) for each in usable)}"
-        if usable
-        else "Add a port to the Service"
-    )
-    if exchange.protocol == "icmp":
-        cause = (
-            f"{exchange.address} belongs to Service {name}, which does not reply to pings; "
-            f"its ports: {shown}"
-        )
-        remedy = f"Test a port instead: {name_of(service)}:{usable[0]['port']}" if ports else remedy
-        return about_service(FindingKind.SERVICE_PING, service, cause, remedy)
-    cause = f"Service {name} has no port {number}/{exchange.protocol.upper()}; its ports: {shown}"
+    ports, number = ports_of(service), exchange.port
     if same := next((each for each in ports if each["port"] == number), None):
-        has, used = protocol_of(same).upper(), exchange.protocol.upper()
-        cause = f"Service {name} has port {number} for {has} only, and the client uses {used}"
-        remedy = _protocol_remedy(service, same, exchange.protocol, evidence)
-        return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, remedy)
-    for each in ports:
-        if number in (each.get("nodePort"), each.get("targetPort")):
-            where = "nodes" if number == each.get("nodePort") else "its pods (targetPort)"
-            cause = (
-                f"{number} is the port of Service {name} on {where}; "
-                f"on its address {exchange.address} the port is {each['port']}"
-            )
-            remedy = f"Use port {each['port']}"
-    return about_service(FindingKind.SERVICE_PORT, service, cause, remedy)
+        return _wrong_protocol(service, same, exchange, evidence)
+    kind, text = FindingKind.SERVICE_PORT, f"has no port {number}/{exchange.protocol.upper()}"
+    if exchange.protocol == "icmp":
+        kind, text = FindingKind.SERVICE_PING, "does not reply to pings"
+    cause = f"Service {label(service)} {text}; its ports: {listed(map(_mapping, ports)) or 'none'}"
+    usable = [each for each in ports if protocol_of(each) == exchange.protocol] or ports
+    targets = " or ".join(f"{name_of(service)}:{each['port']}" for each in usable)
+    return about_service(kind, service, cause, f"Use {targets}" if ports else "Give it a port")
 
 
-def _protocol_remedy(service: Object, port: Object, protocol: str, evidence: Evidence) -> str:
-    pods, other = selected_pods(service, evidence), port | {"protocol": protocol}
-    if any(serves(each, other, evidence) and not serves(each, port, evidence) for each in pods):
-        return set_protocol(service, port, protocol)
-    return f"Use {protocol_of(port).upper()}"
+def _wrong_protocol(
+    service: Object, port: Object, exchange: Exchange, evidence: Evidence
+) -> Finding:
+    has, used = protocol_of(port).upper(), exchange.protocol
+    cause = f"Service {label(service)} has port {exchange.port} for {has} only, not {used.upper()}"
+    pods, other = selected_pods(service, evidence), port | {"protocol": used}
+    is_meant = any(serves(e, other, evidence) and not serves(e, port, evidence) for e in pods)
+    remedy = set_protocol(service, port, used) if is_meant else f"Use {has}"
+    return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, remedy)
 
 
 def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Finding | None:
     """Explain a closed port of a node that is a host port elsewhere, or a port of a Service."""
     number, protocol = exchange.port, exchange.protocol
-    hosts = _host_port_pods(number, protocol, evidence)
+    hosts = [
+        pod
+        for pod in evidence.all("Pod")
+        if pod["spec"].get("nodeName") and not has_finished(pod)
+        if any((e.port, e.protocol.lower()) == (number, protocol) for e in host_ports(pod["spec"]))
+    ]
     nodes = [machine_of(pod["spec"]["nodeName"], evidence) for pod in hosts]
     if node in nodes:
         return None
@@ -165,64 +162,25 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
         about = subject("Pod", hosts[0])
         return Finding(FindingKind.HOST_PORT, Depth.SERVICE, cause, remedy, about)
     ports = [(each, port) for each in evidence.all("Service") for port in ports_of(each)]
+    meant = []
     for service, port in ports:
         if port.get("nodePort") == number:
-            has = protocol_of(port).upper()
-            cause = f"Service {label(service)} has node port {number} for {has} only"
-            return about_service(
-                FindingKind.SERVICE_PROTOCOL,
-                service,
-                cause,
-                _protocol_remedy(service, port, protocol, evidence),
-            )
-    meant = [
-        (service, port)
-        for service, port in ports
-        if number in (port["port"], port.get("targetPort")) and protocol_of(port) == protocol
-    ]
-    exposed = [(service, port) for service, port in meant if port.get("nodePort")]
-    if exposed:
-        service, port = exposed[0]
-        others = listed(f"{label(s)} has {p['nodePort']}" for s, p in exposed[1:])
-        cause = f"On nodes, Service {label(service)} has port {port['nodePort']}, not {number}"
-        cause += f"; {others}" if others else ""
-        remedy = f"Use {node}:{port['nodePort']}"
-        return about_service(FindingKind.NODE_PORT, service, cause, remedy)
-    if meant:
-        service = meant[0][0]
-        cause = (
-            f"Nothing listens on port {number} of {node}; Service {label(service)} has that port, "
-            "but no node port"
-        )
-        command = patch(service, "service", ("spec", "type"), "NodePort")
-        remedy = f"Use its ClusterIP, or: {command}"
-        return about_service(FindingKind.NODE_PORT, service, cause, remedy)
-    return _unused_node_port(exchange, ports) if number in evidence.node_ports else None
-
-
-def _unused_node_port(exchange: Exchange, ports: list[tuple[Object, Object]]) -> Finding:
-    others = [
-        (label(s), s["spec"]["type"], p.get("nodePort"))
-        for s, p in ports
-        if s["spec"].get("selector")
-    ]
-    others.sort(key=lambda each: ("/" in each[0], abs((each[2] or 0) - exchange.port)))
-    has = listed(
-        f"{name} has {port}" if port else f"{name} has type {type_}" for name, type_, port in others
-    )
-    cause = f"No Service has the nodePort {exchange.port}" + (f"; {has}" if has else "")
-    remedy = "Use a node port from: kubectl get services -A"
-    return _about_address(FindingKind.NODE_PORT, exchange.address, cause, remedy)
-
-
-def _host_port_pods(number: int, protocol: str, evidence: Evidence) -> list[Object]:
-
-    def has_port(pod: Object) -> bool:
-        ports = container_ports(pod)
-        return (number, protocol) in ((each.get("hostPort"), protocol_of(each)) for each in ports)
-
-    scheduled = (pod for pod in evidence.all("Pod") if pod["spec"].get("nodeName"))
-    return [pod for pod in scheduled if not has_finished(pod) and has_port(pod)]
+            return _wrong_protocol(service, port, exchange, evidence)
+        if number in (port["port"], port.get("targetPort")) and protocol_of(port) == protocol:
+            meant.append((service, port))
+    if not meant and number not in evidence.node_ports:
+        return None
+    meant.sort(key=lambda each: "nodePort" not in each[1])
+    near = [each for each in ports if each[0]["spec"].get("selector")]
+    near.sort(key=lambda e: ("/" in label(e[0]), abs(e[1].get("nodePort", 0) - number)))
+    has = listed(f"{label(s)} ({s['spec']['type']}) has {_mapping(p)}" for s, p in meant or near)
+    cause = f"No Service has the nodePort {number}" + (f"; {has}" if has else "")
+    remedy = "Use the nodePort of a NodePort or LoadBalancer Service; see: kubectl get services -A"
+    if not meant:
+        return _about_address(FindingKind.NODE_PORT, exchange.address, cause, remedy)
+    service, port = meant[0]
+    remedy = f"Use {node}:{port['nodePort']}" if "nodePort" in port else remedy
+    return about_service(FindingKind.NODE_PORT, service, cause, remedy)
 
 
 def is_unused(ip: str, evidence: Evidence) -> bool:

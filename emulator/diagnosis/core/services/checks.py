@@ -11,27 +11,23 @@ from podwire.emulator.diagnosis.core.objects import (
     events_of,
     is_headless,
     ports_of,
-    protocol_of,
     punctuated,
     selected_pods,
     subject,
 )
 from podwire.emulator.diagnosis.core.selectors import selected
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.endpoints import (
+    port_problem,
+    why_no_endpoints,
+)
 from podwire.emulator.diagnosis.core.services.ingresses import (
     backend_mismatch,
     class_problem,
     is_needed,
     routes_of,
 )
-from podwire.emulator.diagnosis.core.services.listeners import (
-    missing_image,
-    server_problem,
-    why_endpoint_closed,
-)
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
-from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
 from podwire.emulator.kube.apimachinery.objects import items, namespace_of
 
@@ -111,22 +107,11 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
     if not ports_of(service):
         yield why_no_endpoints(service, evidence)
     for port in ports_of(service):
-        yield why_no_endpoints(service, evidence, port)
-        closed = []
+        # A headless Service's port is often a placeholder.
+        if is_headless(service):
+            yield why_no_endpoints(service, evidence, port)
+        else:  # a walk does not find a closed port that a policy hides
+            yield port_problem(service, port, evidence)
         for each in endpoints_of(service, port, evidence):
             if is_within(each.ip, evidence.pod_cidr) or is_within(each.ip, evidence.service_cidr):
                 yield invalid_endpoint(service, each.ip, evidence)
-            # The sockets of a real container are not visible, and a headless Service's port is
-            # often a placeholder.
-            pod = evidence.pods_by_address.get(each.ip)
-            is_stand_in = pod and each.ip in evidence.owners and missing_image(pod, each.port)
-            if is_headless(service) or not (is_stand_in or listeners_at(each.ip, evidence)):
-                continue
-            if evidence.owners[each.ip].namespace["redirects"]:
-                continue
-            protocol = protocol_of(port)
-            if protocol != "sctp" and is_closed(each.ip, each.port, protocol, evidence):
-                found = server_problem(each.ip, each.port, protocol, evidence)
-                closed += [] if found else [each]
-                yield found
-        yield from (why_endpoint_closed(service, port, each, evidence) for each in closed[:1])

@@ -27,9 +27,10 @@ from podwire.emulator.diagnosis.core.objects import (
     subject,
 )
 from podwire.emulator.diagnosis.core.selectors import pod_labels
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.listeners import why_endpoint_closed
-from podwire.emulator.diagnosis.core.services.sockets import is_closed
+from podwire.emulator.diagnosis.core.services.endpoints import (
+    port_problem,
+    why_no_endpoints,
+)
 from podwire.emulator.diagnosis.core.services.traffic import unassigned
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
@@ -37,6 +38,7 @@ from podwire.emulator.userland.ingress.core.rules import (
     CLASS_ANNOTATION,
     DEFAULT_CLASS,
     PREFIX,
+    is_ours,
     options_of,
 )
 
@@ -147,11 +149,10 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         ingress, "metadata", "annotations", CLASS_ANNOTATION
     )
     known = [name_of(each) for each in classes]
-    if wanted in known or evidence.find(_controllers, f"--ingress-class={wanted}"):
-        return None
-    if not wanted and (
-        any(dig(each, "metadata", "annotations", DEFAULT_CLASS) == "true" for each in classes)
-        or evidence.find(_controllers, "--watch-ingress-without-class")
+    controllers = {dig(each, "spec", "controller") for each in classes}
+    flag = f"--ingress-class={wanted}" if wanted else "--watch-ingress-without-class"
+    if evidence.find(_controllers, flag) or any(
+        is_ours(ingress, classes, e, "") for e in controllers
     ):
         return None
     why = f"it has no ingressClassName, and no IngressClass has {DEFAULT_CLASS}=true"
@@ -159,8 +160,7 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         why = f"its class {wanted} does not exist"
     cause = f"No controller serves Ingress {label(ingress)}: {why}"
     cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
-    is_one_controller = len({dig(each, "spec", "controller") for each in classes}) == 1
-    choice = similar(wanted or "", known) or (known[0] if is_one_controller else "")
+    choice = similar(wanted or "", known) or (known[0] if len(controllers) == 1 else "")
     remedy = f"Set ingressClassName to {choice}" if choice else "Name the class of a controller"
     path = "spec", "ingressClassName"
     return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy, path, choice)
@@ -215,12 +215,9 @@ def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
     declared = (e for pod in selected_pods(service, evidence)[:1] for e in container_ports(pod))
     target = port.get("targetPort")
     names = [e.get("name") for e in declared if target in (e.get("name"), e["containerPort"])]
-    is_plain = "http" in (port.get("appProtocol"), *names)
-    return (
-        _plain(route, f"port {port['port']} of Service {label(service)} is declared as http")
-        if is_plain
-        else None
-    )
+    if "http" not in (port.get("appProtocol"), *names):
+        return None
+    return _plain(route, f"port {port['port']} of Service {label(service)} is declared as http")
 
 
 def _uses_tls(route: Route) -> bool:
@@ -266,39 +263,26 @@ def _missing_backend(route: Route, evidence: Evidence) -> Finding | None:
         f"Ingress {label(ingress)} sends to port {requested} of Service {name}, "
         f"which has only {has}"
     )
-    meant = [each for each in ports if each.get("targetPort") == requested] or ports
-    if len(meant) > 1:
-        return _about(kind, ingress, cause, "Set the backend's port to one of these")
-    number, path = meant[0]["port"], (*route.field, "service", "port")
-    remedy = f"Set the backend's port to {number}"
-    return _about(kind, ingress, cause, remedy, path, {"number": number})
+    meant = [each["port"] for each in ports if each.get("targetPort") == requested or not ports[1:]]
+    remedy = f"Set the backend's port to {listed(meant) or 'one of these'}"
+    value = {"number": meant[0]} if len(meant) == 1 else None
+    return _about(kind, ingress, cause, remedy, (*route.field, "service", "port"), value)
 
 
 def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
     if (backend := _existing_backend(route, evidence)) is None:
         return _missing_backend(route, evidence)
-    service, port = backend
-    found = why_no_endpoints(service, evidence, port)
-    for each in endpoints_of(service, port, evidence):
-        if found is None and is_closed(each.ip, each.port, "tcp", evidence):
-            found = why_endpoint_closed(service, port, each, evidence)
-    effect = f"Ingress {label(route.ingress)} cannot reach its backend"
-    return with_effect(found, effect) if found else None
-
-
-def _for_host(routes: list[Route], host: str) -> list[Route]:
-    wildcard = f"*.{host.partition('.')[2]}"
-    for name in (host, wildcard, ""):
-        if found := [each for each in routes if each.host == name]:
-            return found
-    return []
+    found = port_problem(*backend, evidence)
+    return found and with_effect(found, f"Ingress {label(route.ingress)} cannot reach its backend")
 
 
 def why_request_failed(host: str, path: str, status: int, evidence: Evidence) -> Finding | None:
     """Explain the error status with which the Ingress controller responded to a request."""
     ingresses = sorted(evidence.all("Ingress"), key=lambda e: e["metadata"]["creationTimestamp"])
     routes = [route for each in ingresses for route in routes_of(each)]
-    candidates = _for_host(routes, host.lower())
+    hosts, host = [each.host for each in routes], host.lower()
+    server = next((each for each in (host, f"*.{host.partition('.')[2]}") if each in hosts), "")
+    candidates = [each for each in routes if each.host == server]
     served = [each for each in candidates if not class_problem(each.ingress, evidence)]
     path = path.partition("?")[0] or "/"
     matching = [each for each in served if each.matches(path)]
@@ -320,9 +304,7 @@ def why_request_failed(host: str, path: str, status: int, evidence: Evidence) ->
         cause = f"Ingress {label(ingress)} has no rule for the path {path} of {host}, only {paths}"
         remedy = "Request one of these paths, or add a rule"
         return _about(FindingKind.INGRESS_PATH, ingress, cause, remedy)
-    hosts = [each.host for each in routes]
     cause = f"No Ingress has a rule for the host {host}"
     cause += f"; there are rules for {listed(hosts)}" if hosts else ""
-    choice = similar(host, hosts) or next(iter(hosts), "")
-    remedy = f"Request the host {choice}, or add a rule" if choice else "Create an Ingress for it"
+    remedy = "Request a host that has a rule, or add one; see: kubectl get ingresses -A"
     return Finding(FindingKind.INGRESS_HOST, Depth.SERVICE, cause, remedy, Subject("Address", host))

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     condition,
@@ -18,9 +16,9 @@ from podwire.emulator.diagnosis.core.objects import (
     quoted,
     subject,
 )
+from podwire.emulator.diagnosis.core.services.sockets import wrong_family
 from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.client.meta import pod_ips
-from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.kube.client.meta import key_of, pod_ips
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -35,7 +33,6 @@ LOAD_IMAGE: Final = (
     "Load the image with 'podwire images load', set 'images: {source: local}' in the cluster file"
 )
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing")
-_HTTP_STATUS: Final = re.compile(r"statuscode: (\d+)")
 
 # A finding's kind, what follows the pod's name in its cause, and its remedy.
 _Problem = tuple[FindingKind, str, str]
@@ -55,20 +52,17 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
     if is_ready(pod):
         return None
     node = machine_of(pod["spec"].get("nodeName", ""), evidence)
+    wait = kubectl("wait --for=condition=Ready", pod, "pod")
     kind, text, remedy = (
         _node_problem(pod, node, evidence)
         or _lifecycle_problem(pod)
         or _container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
         or _gate_problem(pod)
-        or (FindingKind.POD_STARTING, "is still starting", f"Wait for it: {_wait(pod)}")
+        or (FindingKind.POD_STARTING, "is still starting", f"Wait for it: {wait}")
     )
     cause = f"Pod {label(pod)} {text}"
     return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod), node=node)
-
-
-def _wait(pod: Object) -> str:
-    return str(kubectl("wait --for=condition=Ready", pod, "pod"))
 
 
 def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
@@ -108,9 +102,7 @@ def _lifecycle_problem(pod: Object) -> _Problem | None:
         )
         return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
     if has_finished(pod):
-        states = [dig(each, "state", "terminated") for each in _statuses(pod)]
-        code = max((each["exitCode"] for each in states if each), default=None)
-        how = f"exit code {code}" if code is not None else pod["status"].get("message", "no status")
+        how = pod["status"].get("message") or pod["status"]["phase"]
         text = f"has finished ({quoted(how)}) and will not be restarted"
         return FindingKind.POD_FINISHED, text, f"Find out why, then recreate it: {describe}"
     scheduled = condition(pod, "PodScheduled")
@@ -122,7 +114,8 @@ def _lifecycle_problem(pod: Object) -> _Problem | None:
     return None
 
 
-def _statuses(pod: Object) -> list[Object]:
+def container_statuses(pod: Object) -> list[Object]:
+    """Return the statuses of a pod's containers, those of init containers first."""
     return [
         *items(pod, "status", "initContainerStatuses"),
         *items(pod, "status", "containerStatuses"),
@@ -130,7 +123,7 @@ def _statuses(pod: Object) -> list[Object]:
 
 
 def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
-    key = f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
+    key = key_of(pod)
     for active in evidence.topology.faults:
         fault = active.fault
         if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
@@ -138,7 +131,7 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
             return FindingKind.POD_FAULT, text, str(suggest("heal", fault.place))
     inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
     specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
-    for status in _statuses(pod):
+    for status in container_statuses(pod):
         spec = specs.get(status["name"])
         if spec is None or status.get("ready"):
             continue
@@ -195,14 +188,10 @@ def _crash(status: Object, what: str, logs: str, *, is_init: bool) -> _Problem |
     if ended.get("reason") == "Unknown":
         text = f"is starting again: {what} ended when its node restarted"
         return FindingKind.POD_STARTING, text, "Wait for the kubelet to restart it"
-    code = ended["exitCode"]
-    if not code:
-        text = f"keeps restarting: {what} ends with exit code 0 instead of running"
-        return FindingKind.POD_CRASH, text, "Give the container a command that keeps running"
-    detail = ended.get("message") or ended.get("reason", "Error")
-    note = "" if detail == "Error" else f" ({quoted(detail)})"
-    text = f"keeps crashing: {what} ends with exit code {code}{note}"
-    return FindingKind.POD_CRASH, text, f"Read its log: {logs}"
+    code, detail = ended["exitCode"], ended.get("message") or ended.get("reason", "Error")
+    text = f"keeps crashing: {what} ends with exit code {code} ({quoted(detail)})"
+    remedy = f"Read its log: {logs}" if code else "Give the container a command that keeps running"
+    return FindingKind.POD_CRASH, text, remedy
 
 
 def _probe_failure(
@@ -221,62 +210,30 @@ def _probe_failure(
         kind = "liveness" if "livenessProbe" in spec else "startup"
         probe, output = spec.get(f"{kind}Probe") or probe, ""
     state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
-    text = f"{state}: its {kind} probe {_probe_target(probe)} {_probe_result(output)}"
-    if "connection refused" in output and (wrong := _other_family(pod, spec, probe, evidence)):
-        return FindingKind.POD_PROBE_FAMILY, f"{text}, because {wrong[0]}", wrong[1]
+    action = probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc") or {}
+    target = f"'{quoted(' '.join(items(probe, 'exec', 'command')))}'"
+    if action:
+        target = f"of {action['path']} on" if "path" in action else "of"
+        target += f" port {action['port']}"
+    text = f"{state}: its {kind} probe {target} fails"
+    text += f" ({quoted(output)})" if output.strip() else ""
+    owner = evidence.owners.get(dig(pod, "status", "podIP") or "")
+    if "connection refused" in output and owner and action and not action.get("host"):
+        named = {each.get("name"): each["containerPort"] for each in items(spec, "ports")}
+        port = named.get(action["port"], action["port"])
+        listeners = *owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())
+        bound = [e for e in listeners if (e["protocol"], e["port"]) == ("tcp", port)]
+        # Probes use the primary address, whichever version is being examined.
+        if wrong := wrong_family(pod_ips(pod)[0], port, bound):
+            return FindingKind.POD_PROBE_FAMILY, f"{text}, because the server {wrong[0]}", wrong[1]
     remedy = f"Correct the {kind}Probe of container {spec['name']}, or the server"
     return FindingKind.POD_PROBE, text, remedy
-
-
-def _other_family(
-    pod: Object, spec: Object, probe: Object, evidence: Evidence
-) -> tuple[str, str] | None:
-    """Return the cause and the remedy if the server lacks the IP version of a probe."""
-    action = probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc")
-    owner = evidence.owners.get(dig(pod, "status", "podIP") or "")
-    if not action or action.get("host") or owner is None:
-        return None
-    named = {each.get("name"): each["containerPort"] for each in items(spec, "ports")}
-    port = named.get(action["port"], action["port"])
-    # Probes use the primary address, whichever version is being examined.
-    ip = pod_ips(pod)[0]
-    version, other = (6, 4) if version_of(ip) == 6 else (4, 6)
-    listeners = *owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())
-    bound = [e for e in listeners if (e["protocol"], e["port"]) == ("tcp", port)]
-    addresses = {each["address"] for each in bound}
-    if ANY_ADDRESS[other] not in addresses or addresses & {ip, ANY_ADDRESS[version]}:
-        return None
-    if any(each["address"] == "::" and not each.get("v6only") for each in bound):
-        return None
-    return (
-        f"the server listens on {ANY_ADDRESS[other]} for IPv{other} only and the kubelet "
-        f"connects to {ip}",
-        f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}",
-    )
-
-
-def _probe_target(probe: Object) -> str:
-    if request := probe.get("httpGet"):
-        return f"of {request.get('path', '/')} on port {request['port']}"
-    if connection := probe.get("tcpSocket") or probe.get("grpc"):
-        return f"of port {connection['port']}"
-    return f"'{quoted(' '.join(items(probe, 'exec', 'command')))}'"
-
-
-def _probe_result(output: str) -> str:
-    if status := _HTTP_STATUS.search(output):
-        return f"gets HTTP {status[1]}"
-    if "connection refused" in output:
-        return "is refused"
-    if "timeout" in output.lower():
-        return "times out"
-    return f"fails: {quoted(output)}" if output.strip() else "fails"
 
 
 def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
     if dig(pod, "status", "podIP") and not pod["spec"].get("hostNetwork"):
         return None
-    if any("waiting" not in each.get("state", {}) for each in _statuses(pod)):
+    if any("waiting" not in each.get("state", {}) for each in container_statuses(pod)):
         return None
     message = last_warning(pod, evidence, "FailedCreatePodSandBox", "FailedMount")
     describe = kubectl("describe", pod, "pod")

@@ -7,8 +7,11 @@ from typing import TYPE_CHECKING
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.objects import container_ports, ports_of, protocol_of
 from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import Listener
 
@@ -31,6 +34,17 @@ def _accepts(listener: Listener, ip: str) -> bool:
     if listener["address"] == "::":
         return version_of(ip) == 6 or not listener.get("v6only")
     return listener["address"] in (ip, ANY_ADDRESS[version_of(ip)])
+
+
+def wrong_family(ip: str, port: int, bound: Sequence[Listener]) -> tuple[str, str] | None:
+    """Return what a port's sockets do and the remedy, if they serve only the other IP version."""
+    version, other = (6, 4) if version_of(ip) == 6 else (4, 6)
+    if any(_accepts(e, ip) for e in bound) or all(
+        e["address"] != ANY_ADDRESS[other] for e in bound
+    ):
+        return None
+    remedy = f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}"
+    return f"listens on {ANY_ADDRESS[other]} for IPv{other} only", remedy
 
 
 def open_ports(ip: str, protocol: str, evidence: Evidence) -> list[int]:
