@@ -1,0 +1,30 @@
+"""``trace`` and ``diagnose`` explain and repair generated faults; see ``tests/judge``."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.judge.batches import run_plans
+from tests.judge.plans import plan_of
+from tests.judge.report import describe, summary, totals
+
+# Five for each kind of cluster.
+SEEDS = range(50)
+MIN_FAULTS = 35
+MIN_RIGHT_CAUSES = 0.9
+MIN_REPAIRS = 0.9
+
+
+@pytest.mark.timeout(1200)
+def test_generated_faults_are_explained_and_repaired() -> None:
+    results = [*run_plans(map(plan_of, SEEDS))]
+    print(*(describe(each) for each in results if each.failures), summary(results), sep="\n")
+    assert [each.seed for each in results if each.error] == []
+    assert sum(each.state == "fault" for each in results) >= MIN_FAULTS
+    for tool in ("trace", "diagnose"):
+        total = totals(results, tool)
+        assert (total.false_healthy, total.false_alarms, total.harmful) == (0, 0, 0), tool
+        assert total.right >= MIN_RIGHT_CAUSES * total.due, tool
+        # Omitting commands must not raise the share of those that repair.
+        assert total.commands >= total.no_command, tool
+        assert total.repaired >= MIN_REPAIRS * total.commands, tool
