@@ -6,8 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import reasons
-from podwire.emulator.diagnosis.core.datapath.addresses import explain_duplicate
-from podwire.emulator.diagnosis.core.datapath.anomalies import explain_race, explain_reset
+from podwire.emulator.diagnosis.core.datapath.anomalies import explain_anomaly
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
@@ -15,6 +14,7 @@ from podwire.emulator.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.diagnosis.core.dns.server import check_server
 from podwire.emulator.diagnosis.core.explainers import consequences
 from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
+    explain_duplicate,
     explain_loss,
     explain_stopped,
 )
@@ -72,9 +72,8 @@ def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_other_family,
-    explain_race,
     explain_duplicate,
-    explain_reset,
+    explain_anomaly,
     _explain_lookup,
     explain_lost_address,
     explain_stopped,

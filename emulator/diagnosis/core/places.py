@@ -130,9 +130,3 @@ def nics_of(evidence: Evidence, name: str) -> dict[str, Interface]:
     """Return a machine's interfaces as the cluster file configures them, by name."""
     machine = evidence.topology.by_name.get(name)
     return {each.name: each for each in machine.interfaces} if machine else {}
-
-
-def is_node(evidence: Evidence, name: str) -> bool:
-    """Whether a machine runs pods."""
-    machine = evidence.topology.by_name.get(name)
-    return machine is not None and machine.kind == "node"

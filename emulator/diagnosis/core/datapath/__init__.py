@@ -1,5 +1,5 @@
 """Explains packets that the kernels of nodes and pods lose, or the links between them.
 
-``checks`` needs no probe.  ``loss`` is the way of a lost packet; ``foreign_rules`` and ``drops``
-explain it by a user's rule, or by the reason of its drop.
+``checks`` needs no probe.  ``loss`` is the way of a lost packet; ``foreign_rules`` explains it by
+a user's rule.
 """

@@ -69,37 +69,24 @@ def bad_checksum(sender: Place, device: str) -> Finding:
     return sender.finding(FindingKind.BAD_CHECKSUM, Depth.KERNEL, cause, remedy)
 
 
-def recorded(place: Place, kind: str, evidence: Evidence, source: str = "") -> Finding | None:
-    """Describe a place's anomaly of one kind, if it has one, optionally only for one source."""
-    for each in place.state["anomalies"]:
-        if each["kind"] == kind and source in ("", each["source"]):
-            return describe(place, each, evidence)
-    return None
+def recorded(place: Place, kind: str, evidence: Evidence) -> Finding | None:
+    """Describe a place's anomaly of one kind, if it has one."""
+    found = (each for each in place.state["anomalies"] if each["kind"] == kind)
+    return next((describe(place, each, evidence) for each in found), None)
 
 
-def explain_race(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain a lookup that waited for a retry, although single queries are answered."""
-    lookup, machine = attempt.lookup, place_at(evidence, attempt.client.node)
-    if lookup is None or machine is None or lookup.duration_s < _RETRY_S:
+def explain_anomaly(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain harm that no probe shows: a lookup's retry, or the reset of an open connection."""
+    if (machine := place_at(evidence, attempt.client.node)) is None:
         return None
-    if any(each.failed for each in attempt.exchanges):
-        return None
-    return recorded(machine, DNS_RACE, evidence, attempt.client.ip)
-
-
-def explain_reset(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain that the client's connections to the target are reset after they have opened."""
-    # Only a connection that opens can be reset.
-    if any(each.failed and each.purpose != "request" for each in attempt.exchanges):
-        return None
-    if any(each.failed and each.http_status for each in attempt.exchanges):
-        return None
-    machine = place_at(evidence, attempt.client.node)
-    if machine is None:
-        return None
-    tried = {(attempt.client.ip, each.address, each.port) for each in attempt.exchanges}
+    failed = [each for each in attempt.exchanges if each.failed]
+    has_waited = not failed and attempt.lookup and attempt.lookup.duration_s >= _RETRY_S
+    # Only a connection that opens, and gets no response, can have been reset.
+    may_be_reset = all(each.purpose == "request" and not each.http_status for each in failed)
+    tried = {(each.address, each.port) for each in attempt.exchanges}
     for each in machine.state["anomalies"]:
-        is_tried = (each["source"], each["destination"], each["port"]) in tried
-        if each["kind"] == INVALID_RESET and is_tried:
+        is_tried = (each["destination"], each["port"]) in tried
+        fits = {DNS_RACE: has_waited, INVALID_RESET: may_be_reset and is_tried}
+        if each["source"] == attempt.client.ip and fits.get(each["kind"]):
             return describe(machine, each, evidence)
     return None

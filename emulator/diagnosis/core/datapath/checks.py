@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath import addresses, anomalies, devices, links, settings
-from podwire.emulator.diagnosis.core.finding import FindingKind
-from podwire.emulator.diagnosis.core.places import places
+from podwire.emulator.diagnosis.core.datapath import anomalies, links
+from podwire.emulator.diagnosis.core.families import ANSWERS
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.objects import listed
+from podwire.emulator.diagnosis.core.obstacle import on_node, reported
+from podwire.emulator.diagnosis.core.places import place_at, places
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.routing.deviations import describe, is_larger_mtu, key_of
 from podwire.emulator.diagnosis.core.routing.kernels import obstacle_for
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,25 +22,28 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import Place
-    from podwire.emulator.host.control.node_state import Mismatch
+    from podwire.emulator.host.control.node_state import Device, Mismatch
+
+_CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
+_AMPLE_CONNTRACK_MAX: Final = 131072
 
 
 def check_kernels(evidence: Evidence) -> list[Finding]:
     """Return what nodes and pods have lost, their qdiscs and anomalies, and injected faults."""
     found = [each for place in places(evidence) for each in _of_place(place, evidence)]
-    found += (links.pod_link_finding(active) for active, _ in links.pod_links(evidence))
+    found += (finding for _, _, finding in links.pod_links(evidence))
     found += (finding for _, finding in links.failed_pods(evidence))
-    found += addresses.duplicates(evidence).values()
+    found += duplicates(evidence).values()
     return [*{each.cause: each for each in found if each}.values()]
 
 
 def _of_place(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
     state = place.state
-    yield from (devices.qdisc(place, each) for each in state["devices"] if each["qdisc_impairs"])
+    yield from (qdisc(place, each) for each in state["devices"] if each["qdisc_impairs"])
     if 0 < state["conntrack_max"] <= state["conntrack_count"]:
-        yield settings.conntrack_full(place)
+        yield conntrack_full(place)
     yield from (anomalies.describe(place, each, evidence) for each in state["anomalies"])
-    yield settings.filtered_discovery(place)
+    yield filtered_discovery(place)
     is_leaving = place.pod is not None and "deletionTimestamp" in place.pod["metadata"]
     if is_leaving or place.node in evidence.starting:
         return
@@ -63,3 +70,61 @@ def _hides(place: Place, route: Mismatch, evidence: Evidence) -> bool:
     owner = evidence.owners.get(route["subject"].removesuffix("/32"))
     device = place.device(route.get("device", ""))
     return bool(owner and owner.node != place.node and device and device["kind"] == "bridge")
+
+
+def qdisc(place: Place, device: Device) -> Finding | None:
+    """Describe the qdisc that impairs a device, or return None."""
+    if not device["qdisc_effect"]:
+        return None
+    name = device["name"]
+    cause = f"A qdisc that tc added to {name} of {place} {device['qdisc_effect']}"
+    remedy = f"Remove it: {place.command(f'tc qdisc del dev {name} root')}"
+    return place.finding(FindingKind.QDISC, Depth.LINK, cause, remedy)
+
+
+def filtered_discovery(place: Place) -> Finding | None:
+    """Describe a firewall that drops neighbor discovery, or return None."""
+    found = next((each for each in place.state["filtered"] if each["kind"] == "ndp"), None)
+    if found is None:
+        return None
+    cause = (
+        f"{place}'s firewall drops ICMPv6 neighbor discovery by '{found['rule']}'; unlike ARP it "
+        "passes ip6tables"
+    )
+    so = "IPv6 fails when the neighbor entries expire"
+    repair = place.command(reported(found["repair"]))
+    remedy = f"Let ICMPv6 types 135 and 136 pass: {repair}"
+    return place.finding(FindingKind.NDP_FILTERED, Depth.FIREWALL, cause, remedy, so=so)
+
+
+def conntrack_full(place: Place) -> Finding:
+    """Describe a conntrack table that has reached its limit."""
+    limit = place.state["conntrack_max"]
+    cause = f"The conntrack table of {place} is full (nf_conntrack_max is {limit})"
+    so = "it drops the first packet of new connections"
+    larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
+    remedy = f"Raise the limit: {on_node(place.node, [f'sysctl -w {_CONNTRACK_MAX}={larger}'])}"
+    return place.finding(FindingKind.CONNTRACK_FULL, Depth.KERNEL, cause, remedy, so=so)
+
+
+def duplicates(evidence: Evidence) -> dict[str, Finding]:
+    """Describe each address that several machines have on a NIC."""
+    # By address and machine: "ADDRESS/LENGTH dev NIC".
+    on_nics: dict[str, dict[str, str]] = {}
+    for name, node in evidence.nodes.items():
+        for nic in node["namespaces"][0]["devices"]:
+            for each in nic["addresses"] if nic["kind"] == "underlay" and nic["up"] else ():
+                on_nics.setdefault(each.partition("/")[0], {})[name] = f"{each} dev {nic['name']}"
+    found = {}
+    for address, owners in on_nics.items():
+        rightful = evidence.topology.by_address.get(parse_address(address))
+        name = max(owners, key=lambda each: (rightful is None or each != rightful.name, each))
+        if len(owners) > 1 and (place := place_at(evidence, name)):
+            cause = f"{listed(sorted(owners))} have the same address {address}"
+            so = f"clients reach the one whose {ANSWERS[evidence.version]} they accepted"
+            line = place.command(f"ip addr del {owners[name]}")
+            remedy = f"Keep it on one machine: {line}"
+            found[address] = place.finding(
+                FindingKind.DUPLICATE_ADDRESS, Depth.KERNEL, cause, remedy, so=so
+            )
+    return found

@@ -25,24 +25,19 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.journey import Journey
-    from podwire.emulator.net.topology import ActiveFault
 
 # Shorter round trips need no explanation.
 SLOW_S: Final = 0.05
 
 
-def pod_links(evidence: Evidence) -> Iterator[tuple[ActiveFault, LinkFault]]:
-    """Yield the links of running pods that are cut or impaired."""
+def pod_links(evidence: Evidence) -> Iterator[tuple[LinkFault, set[str], Finding]]:
+    """Yield each cut or impaired link of running pods, with their addresses and its finding."""
     for active in evidence.topology.faults:
         if isinstance(active.fault, LinkFault) and active.fault.involves_pods and active.pods:
-            yield active, active.fault
-
-
-def pod_link_finding(active: ActiveFault) -> Finding:
-    """Describe one of ``pod_links``."""
-    namespace, _, name = active.pods[0][0].rpartition("/")
-    cause = f"The link {active.fault}."
-    return Finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), Subject("Pod", name, namespace))
+            namespace, _, name = active.pods[0][0].rpartition("/")
+            cause, subject = f"The link {active.fault}.", Subject("Pod", name, namespace)
+            finding = Finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), subject)
+            yield active.fault, {address for _, address in active.pods}, finding
 
 
 def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
@@ -81,11 +76,11 @@ def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
                 cause = f"The link between {near} and {far} {link['effect']}"
                 return about_machine(FindingKind.LINK, Depth.LINK, near, cause, heal_all(), far, so)
     passed = {step["header"]["src"] for step in journey.steps}
-    for active, fault in pod_links(evidence):
-        ends = len(passed & {address for _, address in active.pods})
+    for fault, addresses, finding in pod_links(evidence):
+        ends = len(passed & addresses)
         # A machine on one side of the link is not among its pods.
         has_two_pods = fault.far and all(each.kind != MACHINE for each in fault.targets)
         delays = bool(fault.impairment.delay_s or fault.impairment.jitter_s)
         if ends >= (2 if has_two_pods else 1) and explains(fault.impairment.loss, delays):
-            return causing(pod_link_finding(active), so)
+            return causing(finding, so)
     return None

@@ -1,19 +1,31 @@
-"""Explains the lost and delayed packets for which no deviation of a kernel is responsible."""
+"""Explains the lost and delayed packets by the reason of their drop, or by a qdisc or link."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import earlier_releases
-from podwire.emulator.diagnosis.core.datapath import devices, drops, links, settings
+from podwire.emulator.diagnosis.core.datapath import anomalies, checks, links
+from podwire.emulator.diagnosis.core.datapath.foreign_rules import unblocking
 from podwire.emulator.diagnosis.core.datapath.loss import losses_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, as_clause
 from podwire.emulator.diagnosis.core.journey import journey_of, place_of
-from podwire.emulator.diagnosis.core.places import machine_with, place_at
+from podwire.emulator.diagnosis.core.obstacle import heal_all, reported
+from podwire.emulator.diagnosis.core.path import rule_text
+from podwire.emulator.diagnosis.core.places import machine_with, place_at, place_with
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    deviations_at,
+    is_larger_mtu,
+    key_of,
+    sentence,
+)
+from podwire.emulator.net.faults import HEAL_HINT, SNAT_RACE
+from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.datapath.loss import Loss
@@ -61,38 +73,141 @@ def _qdisc_on(journey: Journey, evidence: Evidence, is_degraded: bool) -> Findin
             continue
         device = place.device(step["device"])
         if device and device["qdisc_effect"] and (is_degraded or device["qdisc_impairs"]):
-            return devices.qdisc(place, device)
+            return checks.qdisc(place, device)
     return None
 
 
 def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding | None]:
     """Yield the possible causes, the most certain first."""
-    yield drops.explain_drop(loss, end)
+    yield _of_drop(loss, end)
     if not loss.is_in_transit:
         return
     if (found := loss.obstacle) and loss.is_reply:
         yield replace(found, cause=f"The request arrives, but {as_clause(found.cause)}")
     yield found
-    yield devices.wrong_neighbour(loss, "stale")
+    yield _wrong_neighbour(loss, "stale")
     if end["note"] and loss.reason == "neigh_failed":
-        yield drops.broken_link(loss, end)
+        yield _broken_link(loss, end)
     if end["outer"] and loss.reason in ("no_socket", "bad_vni"):
         yield _other_tunnel(loss, end["outer"])
-    # The route of the probe itself, not that of a tunnel.
-    routes = [s["route"] for s in loss.steps_at(loss.place) if s["route"] and not end["outer"]]
-    if routes and routes[-1]["via"] and loss.target in evidence.pods_by_address:
-        router = evidence.topology.by_name.get(machine_with(evidence, routes[-1]["via"]))
-        if router and router.kind == "gateway" and not routes[-1]["dst"].endswith("/0"):
-            cause = (
-                f"{loss.place} sends packets for the pods of {loss.far} without a tunnel to the "
-                f"router {routes[-1]['via']}, which has no route to {routes[-1]['dst']}"
-            )
-            remedy = (
-                "Encapsulate the traffic between subnets (VXLAN, or an IP pool's ipipMode "
-                "CrossSubnet), or give the router routes to the pods"
-            )
-            kind = FindingKind.NO_TUNNEL
-            yield loss.place.finding(kind, Depth.CONFIGURATION, cause, remedy, loss.far)
+
+
+def _of_drop(loss: Loss, drop: Step) -> Finding | None:
+    """Return the cause of a drop, or None if it is the consequence of another fault."""
+    if drop["origin"] == DropOrigin.SNAT_RACE:
+        return anomalies.recorded(loss.place, SNAT_RACE, loss.evidence)
+    if loss.reason == "nat_exhausted":
+        return anomalies.recorded(loss.place, FindingKind.NAT_EXHAUSTED, loss.evidence)
+    explainer = _BY_REASON.get(loss.reason)
+    return explainer(loss, drop) if explainer else None
+
+
+def _too_big(loss: Loss, drop: Step) -> Finding:
+    place, evidence, errors = loss.place, loss.evidence, loss.journey.errors
+    chosen = [step["device"] for step in loss.steps_at(place)[-2:]]
+    length = (drop["outer"] or drop["header"])["length"]
+    device = next((e for e in map(place.device, chosen) if e and e["mtu"] < length), None)
+    limit = drop["mtu"] or (device["mtu"] if device else drop["link_mtu"])
+    where = f"{place}'s {device['name']}" if device else f"a link or route of {place}"
+    cause, kind = f"Packets over {limit} bytes are dropped at {where}", FindingKind.MTU
+    changed = [
+        (at, each)
+        for at in loss.places
+        for each in deviations_at(at, evidence)
+        if key_of(each) == "mtu" and each["repair"] and each["subject"] in loss.devices_at(at)
+    ]
+    remedies = []
+    if changed:
+        # A bridge's MTU follows those of its ports.
+        at, mtu = min(changed, key=lambda each: (is_larger_mtu(each[1]), not each[1]["pod"]))
+        if (at, mtu["subject"]) != (place, device and device["name"]):
+            cause += f" ({sentence(at, mtu)})"
+        remedies.append(f"restore the MTU: {at.command(reported(mtu['repair']))}")
+    lost = next((step for step in errors if step["event"] == "drop"), None)
+    blocker = lost and place_at(evidence, *place_of(lost))
+    icmp = "ICMP" if place.version == 4 else "ICMPv6"
+    if lost and blocker and lost["rule"] and lost["rule"]["owner"] == RuleOwner.USER:
+        cause += f", and {blocker}'s firewall drops the {icmp} error that reports it"
+        cause, kind = f"{cause} by {rule_text(lost['rule'])}", FindingKind.MTU_BLACK_HOLE
+        remedies.append(f"let {icmp} pass: {unblocking(blocker, lost, evidence)[1]}")
+    elif not errors:
+        cause += f" without an {icmp} error"
+    remedy = "; and ".join(remedies) or f"raise the link's MTU, or lower the pods' to fit {limit}"
+    remedy, depth = remedy[0].upper() + remedy[1:], Depth.KERNEL
+    if kind is FindingKind.MTU_BLACK_HOLE:
+        depth = Depth.FIREWALL
+    return place.finding(kind, depth, cause, remedy, so="large transfers hang")
+
+
+def _broken_link(loss: Loss, step: Step) -> Finding:
+    """Describe the fault that loses a packet, or that keeps its next hop from responding."""
+    place, cause = loss.place, step["note"].removesuffix(HEAL_HINT)
+    if step["origin"] == DropOrigin.LINK_FAULT:
+        cause = f"The link {cause}"
+    far = machine_with(loss.evidence, loss.address)
+    peer, so = "" if far == place.node else far, f"the {step['direction']} is lost at {place}"
+    return place.finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), peer, so)
+
+
+def _bad_checksum(loss: Loss, drop: Step) -> Finding | None:
+    wrapped = [s for s in loss.journey.going(drop["direction"]) if s["event"] == "encap"]
+    if not wrapped or drop["outer"] is None or drop["outer"]["tunnel"] != "vxlan":
+        return None
+    sender = place_at(loss.evidence, wrapped[-1]["node"])
+    return anomalies.bad_checksum(sender, wrapped[-1]["device"]) if sender else None
+
+
+def _no_socket(loss: Loss, drop: Step) -> Finding | None:
+    place, header, asked = loss.place, drop["header"], loss.exchange.address
+    if not loss.is_reply and ip_address(header["dst"]).is_loopback:
+        cause = (
+            f"Nothing listens on {header['protocol'].upper()} port {header['dport']} in {place}; "
+            f"{header['dst']} is the client itself"
+        )
+        remedy = "Use the name of the server's Service, or start a server on this port"
+        return place.finding(FindingKind.NO_LISTENER, Depth.WORKLOAD, cause, remedy)
+    if not loss.is_reply or drop["outer"] or header["src"] == asked:
+        return None
+    cause = (
+        f"The reply reaches {place} from {header['src']} instead of {asked}: it bypasses "
+        "the conntrack entry that translated the request"
+    )
+    remedy = "Make the reply return the way the request came, or masquerade the request"
+    return place.finding(FindingKind.UNTRANSLATED_REPLY, Depth.KERNEL, cause, remedy)
+
+
+_BY_REASON: Final[Mapping[str, Callable[[Loss, Step], Finding | None]]] = {
+    "too_big": _too_big,
+    "link_broken": _broken_link,
+    "bad_checksum": _bad_checksum,
+    "no_socket": _no_socket,
+}
+
+
+def _wrong_neighbour(loss: Loss, state: str) -> Finding | None:
+    """Describe the last entry that a packet used if it is "permanent" or "stale", and wrong."""
+    used, evidence = loss.neighbour, loss.evidence
+    if used is None or not used["mac"] or not (place := place_at(evidence, *place_of(used))):
+        return None
+    ip, name, mac = used["next_hop"], used["device"], used["mac"]
+    entries = (e for e in place.state["neighbours"] if (e["ip"], e["device"]) == (ip, name))
+    entry, device = next(entries, None), place.device(name)
+    if entry is None or device is None or device["kind"] == "vxlan":
+        return None
+    is_permanent, owner = entry["state"] == "PERMANENT", place_with(evidence, ip)
+    # A machine may answer for any of its addresses, for those of its pods, and as their gateway.
+    answering = (owner, place_at(evidence, (owner or place).node))
+    macs = {each["mac"] for one in answering if one for each in one.state["devices"]}
+    if mac in macs or is_permanent != (state == "permanent") or not (owner or is_permanent):
+        return None
+    table = "ARP" if place.version == 4 else "neighbor"
+    cause = (
+        f"{place} has a {state} {table} entry with the wrong "
+        f"MAC address {mac} for {f'{owner} ({ip})' if owner else ip}"
+    )
+    remedy = f"Delete the entry: {place.command(f'ip neigh del {ip} dev {name}')}"
+    peer = owner.node if owner else ""
+    return place.finding(FindingKind.WRONG_NEIGHBOUR, Depth.KERNEL, cause, remedy, peer)
 
 
 def _other_tunnel(loss: Loss, outer: Header) -> Finding | None:
@@ -116,20 +231,29 @@ def explain_stopped(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 
 def _stops(loss: Loss, evidence: Evidence) -> Iterator[Finding | None]:
-    if loss.end is not None and loss.reason in ("qdisc_drop", "conntrack_full"):
-        yield drops.explain_drop(loss, loss.end)
+    if loss.reason == "conntrack_full":
+        yield checks.conntrack_full(loss.place)
+    if loss.end and loss.reason == "qdisc_drop" and (used := loss.place.device(loss.end["device"])):
+        yield checks.qdisc(loss.place, used)
     asked = loss.neighbour
     if asked is None or not loss.is_in_transit:
         return
     if asked["mac"]:
-        yield devices.wrong_neighbour(loss, "permanent")
+        yield _wrong_neighbour(loss, "permanent")
         return
     # A pod's gateway is its node.
     nodes = asked["node"], machine_with(evidence, loss.next_hop)
     for place in (each for each in loss.places if each.node in nodes):
         is_end = place_of(asked) == (place.node, place.state["name"]) or place.is_machine
         if is_end or place.devices_with(loss.next_hop):
-            yield settings.filtered_discovery(place)
+            yield checks.filtered_discovery(place)
         for device in filter(None, map(place.device, sorted(loss.devices_at(place)))):
             if earlier_releases.qdisc_loses(device):
-                yield devices.qdisc(place, device)
+                yield checks.qdisc(place, device)
+
+
+def explain_duplicate(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain that the target's address is ambiguous, even if one of its owners responded."""
+    found = checks.duplicates(evidence)
+    tried = (ip for each in attempt.exchanges for ip in (each.address, each.endpoint))
+    return next((found[ip] for ip in tried if ip in found), None)
