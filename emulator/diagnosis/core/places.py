@@ -46,11 +46,8 @@ class Place:
 
     def devices_with(self, ip: str) -> list[Device]:
         """Return the devices that have an address."""
-
-        def has_it(device: Device) -> bool:
-            return any(each.startswith(f"{ip}/") for each in device["addresses"])
-
-        return [*filter(has_it, self.state["devices"])]
+        devices = self.state["devices"]
+        return [d for d in devices if any(each.startswith(f"{ip}/") for each in d["addresses"])]
 
     def command(self, line: str | Sequence[str]) -> Command:
         """Return the command that runs ``line`` (see ``words``) here, for this IP version."""

@@ -102,7 +102,7 @@ SETTINGS_AND_RULES = (
         "forward-rejected",
         "node-1",
         "iptables -I FORWARD -j REJECT --reject-with icmp-host-prohibited",
-        ("node-1's firewall rejects forwarded", "FORWARD"),
+        ("node-1's firewall rejects TCP", "FORWARD"),
     ),
     Fault(
         "bridge-nf-call-off",

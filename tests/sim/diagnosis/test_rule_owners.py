@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def drop_in(chain: str) -> Fault:
     script = f"iptables -N {chain}; iptables -A {chain} -j DROP; "
     script += f"iptables -t filter -I FORWARD -p tcp --dport 80 -j {chain}"
-    facts = ("node-1's firewall drops forwarded TCP", f"filter {chain} rule 1")
+    facts = ("node-1's firewall drops TCP", f"filter {chain} rule 1")
     return Fault(chain, "node-1", script, facts, is_found=True)
 
 

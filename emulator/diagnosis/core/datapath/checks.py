@@ -5,22 +5,23 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath import anomalies, links
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.datapath import anomalies
 from podwire.emulator.diagnosis.core.families import ANSWERS
-from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import listed
-from podwire.emulator.diagnosis.core.obstacle import on_node, reported
+from podwire.emulator.diagnosis.core.obstacle import heal_all, on_node, reported
 from podwire.emulator.diagnosis.core.places import place_at, places
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.routing.deviations import describe, is_larger_mtu, key_of
 from podwire.emulator.diagnosis.core.routing.kernels import obstacle_for
 from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.faults import LinkFault, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Device, Mismatch
 
@@ -31,8 +32,8 @@ _AMPLE_CONNTRACK_MAX: Final = 131072
 def check_kernels(evidence: Evidence) -> list[Finding]:
     """Return what nodes and pods have lost, their qdiscs and anomalies, and injected faults."""
     found = [each for place in places(evidence) for each in _of_place(place, evidence)]
-    found += (finding for _, _, finding in links.pod_links(evidence))
-    found += (finding for _, finding in links.failed_pods(evidence))
+    found += (finding for _, _, finding in pod_links(evidence))
+    found += (finding for _, finding in failed_pods(evidence))
     found += duplicates(evidence).values()
     return [*{each.cause: each for each in found if each}.values()]
 
@@ -128,3 +129,27 @@ def duplicates(evidence: Evidence) -> dict[str, Finding]:
                 FindingKind.DUPLICATE_ADDRESS, Depth.KERNEL, cause, remedy, so=so
             )
     return found
+
+
+def pod_links(evidence: Evidence) -> Iterator[tuple[LinkFault, set[str], Finding]]:
+    """Yield each cut or impaired link of running pods, with their addresses and its finding."""
+    for active in evidence.topology.faults:
+        if isinstance(active.fault, LinkFault) and active.fault.involves_pods and active.pods:
+            namespace, _, name = active.pods[0][0].rpartition("/")
+            cause, subject = f"The link {active.fault}.", Subject("Pod", name, namespace)
+            finding = Finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), subject)
+            yield active.fault, {address for _, address in active.pods}, finding
+
+
+def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
+    """Yield the address of each pod that an injected fault stops or slows, and its finding."""
+    for active in evidence.topology.faults:
+        fault = active.fault
+        if isinstance(fault, ProcessFault) and fault.pods is not None:
+            for key, address in active.pods:
+                namespace, _, name = key.rpartition("/")
+                label = name if namespace == "default" else key
+                cause = f"Pod {label} has an injected fault: {fault}."
+                remedy = str(suggest("heal", fault.place))
+                subject = Subject("Pod", name, namespace)
+                yield address, Finding(FindingKind.POD_FAULT, Depth.LINK, cause, remedy, subject)

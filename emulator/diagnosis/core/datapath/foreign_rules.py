@@ -40,7 +40,7 @@ def unblocking(place: Place, drop: Step, evidence: Evidence) -> tuple[str, str]:
     rule = drop["rule"]
     assert rule is not None
     where = ("default-deny", f"{rule['table']} {rule['chain']}", str(rule["number"]))
-    ends = (e for e in place.state.get("deviations", ()))
+    ends = place.state.get("deviations", ())
     end = next((e for e in ends if (e["kind"], e["subject"], e["wanted"]) == where), None)
     if end is None:
         advice = "Remove the rule" if rule["number"] else "Reset the policy"
@@ -53,7 +53,7 @@ def unblocking(place: Place, drop: Step, evidence: Evidence) -> tuple[str, str]:
     commands = [first]
     for name in dict.fromkeys((place.node, *evidence.nodes) if place.is_machine else ()):
         blocked = evidence.nodes[name]["blocked"]
-        same = (e for e in blocked if parse_rule(e["rule"]).is_same(rule))
+        same = (e for e in blocked if saved_arguments(e["rule"]) == _arguments(rule, "-A", "DROP"))
         commands += [on_node(name, [reported(each["repair"])]) for each in same]
     return advice, " && ".join([*dict.fromkeys(commands)][: 4 * MAX_REPAIRED])
 
@@ -72,12 +72,16 @@ def _match(drop: Step, rule: MatchedRule, evidence: Evidence) -> str:
     return f"{ends}-p {protocol}{port}"
 
 
-def _removal(place: Place, rule: MatchedRule) -> str:
-    table, chain = rule["table"], rule["chain"]
-    iptables = ("iptables",) if table == "filter" else ("iptables", "-t", table)
+def _arguments(rule: MatchedRule, operation: str, policy: str) -> list[str]:
+    """Return iptables' arguments for an operation on a rule, or for a policy if it is one."""
+    table = [] if rule["table"] == "filter" else ["-t", rule["table"]]
     if not rule["number"]:
-        return str(place.command((*iptables, "-P", chain, "ACCEPT")))
-    return str(place.command((*iptables, "-D", chain, *saved_arguments(rule["text"]))))
+        return [*table, "-P", rule["chain"], policy]
+    return [*table, operation, rule["chain"], *saved_arguments(rule["text"])]
+
+
+def _removal(place: Place, rule: MatchedRule) -> str:
+    return str(place.command(("iptables", *_arguments(rule, "-D", "ACCEPT"))))
 
 
 def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
@@ -88,12 +92,12 @@ def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
     verb = "rejects" if rule["verdict"] == "REJECT" else "drops"
     if parse_rule(rule["text"]).is_random:
         verb = f"sometimes {verb}"
-    cause = f"{place}'s firewall {verb} {_traffic(loss, drop, evidence)} by {rule_text(rule)}"
+    cause = f"{place}'s firewall {verb} {_traffic(drop, evidence)} by {rule_text(rule)}"
     remedy = ": ".join(unblocking(place, drop, evidence))
     return place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, remedy)
 
 
-def _traffic(loss: Loss, drop: Step, evidence: Evidence) -> str:
+def _traffic(drop: Step, evidence: Evidence) -> str:
     """Name the traffic to which a dropped packet belongs."""
     header, outer = drop["header"], drop["outer"]
     if outer is not None:
@@ -105,9 +109,7 @@ def _traffic(loss: Loss, drop: Step, evidence: Evidence) -> str:
     owner = place_with(evidence, header["dst"])
     if owner and owner.is_machine and header["dport"] in evidence.node_ports:
         return f"{protocol} packets to the node port {header['dport']}"
-    rules = (step["rule"] for step in loss.steps_at(loss.place))
-    is_forwarded = any(rule and rule["chain"] == "FORWARD" for rule in rules)
-    return f"{'forwarded ' if is_forwarded else ''}{protocol} packets to {destination_of(header)}"
+    return f"{protocol} packets to {destination_of(header)}"
 
 
 def _effective(loss: Loss) -> Iterator[tuple[MatchedRule, Step]]:

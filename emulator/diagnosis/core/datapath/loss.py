@@ -25,15 +25,8 @@ if TYPE_CHECKING:
 _OF_ROUTES: Final = ("no_route", "blackhole", "unreachable", "prohibited")
 # Drops that name their own cause.
 _SELF_EVIDENT: Final = ("qdisc_drop", "link_broken", "conntrack_full", "nat_exhausted")
+_SPREAD: Final = ("foreign-route", "foreign-address")
 _NO_ENDPOINTS: Final = (RuleOwner.KUBE_PROXY, "netfilter_reject")
-_FATES: Final = {
-    "martian": "{place} rejects the source {source} on {device} (rp_filter, or a local address)",
-    "ttl_expired": "the TTL of packets expires at {place}",
-    "neigh_failed": "{place} cannot resolve its next hop {next_hop}",
-    "not-sent": "{place} cannot send to {address}",
-    "no_socket": "{place} refuses the packets for {address}",
-    **dict.fromkeys(_OF_ROUTES, "{place} discards packets"),
-}
 
 
 def losses_of(attempt: Attempt, evidence: Evidence) -> Iterator[Loss]:
@@ -50,16 +43,6 @@ def losses_of(attempt: Attempt, evidence: Evidence) -> Iterator[Loss]:
             continue
         if place is not None:
             yield Loss(exchange, place, evidence)
-
-
-def _foreign_prefixes(evidence: Evidence) -> dict[str, list[str]]:
-    """Return the machines that have a foreign route or address, which BGP may spread, by prefix."""
-    found: dict[str, list[str]] = {}
-    for name, node in evidence.nodes.items():
-        for each in node["namespaces"][0].get("deviations", ()):
-            if each["kind"] in ("foreign-route", "foreign-address"):
-                found.setdefault(each["subject"], []).append(name)
-    return found
 
 
 class Loss:
@@ -97,8 +80,13 @@ class Loss:
         found = [self.place, *(place_at(evidence, *each) for each in passed)]
         found += (place_with(evidence, each) for each in (self.next_hop, self.address, self.target))
         found += [place_at(evidence, each.node) for each in found if each]
-        announcers = evidence.derived(_foreign_prefixes)
-        found += (place_at(evidence, name) for e in self.learned for name in announcers.get(e, ()))
+        # BGP spreads the foreign routes and addresses of other machines.
+        for name, node in evidence.nodes.items() if self.learned else ():
+            foreign = (
+                e for e in node["namespaces"][0].get("deviations", ()) if e["kind"] in _SPREAD
+            )
+            if any(each["subject"] in self.learned for each in foreign):
+                found.append(place_at(evidence, name))
         return [*{(each.node, each.state["name"]): each for each in found if each}.values()]
 
     @cached_property
@@ -210,5 +198,7 @@ class Loss:
     @property
     def fate(self) -> str:
         """What happens to the packet, as a clause."""
-        text = _FATES.get(self.reason, "packets are lost at {place}")
-        return text.format(**vars(self), device=self.end["device"] if self.end else "")
+        if self.end is not None and self.reason == "martian":
+            source = f"{self.source} on {self.end['device']}"
+            return f"{self.place} rejects the source {source} (rp_filter, or a local address)"
+        return f"packets are lost at {self.place}"

@@ -4,16 +4,24 @@ from __future__ import annotations
 
 from dataclasses import replace
 from ipaddress import ip_address
+from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import earlier_releases
-from podwire.emulator.diagnosis.core.datapath import anomalies, checks, links
+from podwire.emulator.diagnosis.core.datapath import anomalies, checks
 from podwire.emulator.diagnosis.core.datapath.foreign_rules import unblocking
 from podwire.emulator.diagnosis.core.datapath.loss import losses_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, as_clause
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    about_machine,
+    as_clause,
+    causing,
+)
 from podwire.emulator.diagnosis.core.journey import journey_of, place_of
 from podwire.emulator.diagnosis.core.obstacle import heal_all, reported
-from podwire.emulator.diagnosis.core.path import rule_text
+from podwire.emulator.diagnosis.core.path import duration, rule_text
 from podwire.emulator.diagnosis.core.places import machine_with, place_at, place_with
 from podwire.emulator.diagnosis.core.routing.deviations import (
     deviations_at,
@@ -21,18 +29,20 @@ from podwire.emulator.diagnosis.core.routing.deviations import (
     key_of,
     sentence,
 )
-from podwire.emulator.net.faults import HEAL_HINT, SNAT_RACE
+from podwire.emulator.net.faults import HEAL_HINT, MACHINE, SNAT_RACE
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.datapath.loss import Loss
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.journey import Journey
     from podwire.emulator.host.control.node_messages import Step
-    from podwire.emulator.net.steps import Header
+
+# Shorter round trips need no explanation.
+_SLOW_S: Final = 0.05
 
 
 def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -42,7 +52,7 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
     has_failed_request = any(each.failed and each.purpose != "connect" for each in exchanges)
     suspects = (each for each in exchanges if each.failed or has_failed_request)
     failing = {ip for each in suspects for ip in (each.address, each.endpoint)}
-    for address, finding in links.failed_pods(evidence):
+    for address, finding in checks.failed_pods(evidence):
         if address in failing:
             return finding
     if found := _first_cause(replace(attempt, losses=()), evidence):
@@ -50,10 +60,10 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if any(each.result in ("refused", "tls-error", "http-error") for each in exchanges):
         return None
     is_degraded = bool(attempt.lost) or any(
-        each.failed or (each.round_trip_s or 0.0) >= links.SLOW_S for each in exchanges
+        each.failed or (each.round_trip_s or 0.0) >= _SLOW_S for each in exchanges
     )
     impaired = (
-        _qdisc_on(each, evidence, is_degraded) or links.degraded(attempt, each, evidence)
+        _qdisc_on(each, evidence, is_degraded) or _link_on(attempt, each, evidence)
         for each in map(journey_of, exchanges)
     )
     found = next(filter(None, impaired), None)
@@ -77,9 +87,52 @@ def _qdisc_on(journey: Journey, evidence: Evidence, is_degraded: bool) -> Findin
     return None
 
 
+def _link_on(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding | None:
+    """Return the impaired link that explains an attempt's loss or latency, or None."""
+    connects = (each for each in attempt.exchanges if each.purpose == "connect")
+    slowest = max((each.round_trip_s or 0.0 for each in connects), default=0.0)
+    if attempt.lost:
+        so = f"{attempt.lost} of {attempt.sent} probes were lost"
+    elif slowest >= _SLOW_S:
+        so = f"the round trip takes {duration(slowest)}"
+    else:
+        return None
+
+    def explains(loss: float, delays: bool) -> bool:
+        return loss < 100 and (loss > 0 if attempt.lost else delays)
+
+    for near, far in pairwise(step["node"] for step in journey.steps):
+        if near == far or near not in evidence.nodes:
+            continue
+        for link in evidence.nodes[near]["links"]:
+            if far in link["peers"] and explains(link["loss"], earlier_releases.link_delays(link)):
+                cause = f"The link between {near} and {far} {link['effect']}"
+                return about_machine(FindingKind.LINK, Depth.LINK, near, cause, heal_all(), far, so)
+    passed = {step["header"]["src"] for step in journey.steps}
+    for fault, addresses, finding in checks.pod_links(evidence):
+        ends = len(passed & addresses)
+        # A machine on one side of the link is not among its pods.
+        has_two_pods = fault.far and all(each.kind != MACHINE for each in fault.targets)
+        delays = bool(fault.impairment.delay_s or fault.impairment.jitter_s)
+        if ends >= (2 if has_two_pods else 1) and explains(fault.impairment.loss, delays):
+            return causing(finding, so)
+    return None
+
+
 def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding | None]:
     """Yield the possible causes, the most certain first."""
-    yield _of_drop(loss, end)
+    if end["origin"] == DropOrigin.SNAT_RACE:
+        yield anomalies.recorded(loss.place, SNAT_RACE, loss.evidence)
+    elif loss.reason == "nat_exhausted":
+        yield anomalies.recorded(loss.place, FindingKind.NAT_EXHAUSTED, loss.evidence)
+    elif loss.reason == "too_big":
+        yield _too_big(loss, end)
+    elif loss.reason == "link_broken":
+        yield _broken_link(loss, end)
+    elif loss.reason == "bad_checksum":
+        yield _bad_checksum(loss, end)
+    elif loss.reason == "no_socket":
+        yield _no_socket(loss, end)
     if not loss.is_in_transit:
         return
     if (found := loss.obstacle) and loss.is_reply:
@@ -88,18 +141,6 @@ def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding |
     yield _wrong_neighbour(loss, "stale")
     if end["note"] and loss.reason == "neigh_failed":
         yield _broken_link(loss, end)
-    if end["outer"] and loss.reason in ("no_socket", "bad_vni"):
-        yield _other_tunnel(loss, end["outer"])
-
-
-def _of_drop(loss: Loss, drop: Step) -> Finding | None:
-    """Return the cause of a drop, or None if it is the consequence of another fault."""
-    if drop["origin"] == DropOrigin.SNAT_RACE:
-        return anomalies.recorded(loss.place, SNAT_RACE, loss.evidence)
-    if loss.reason == "nat_exhausted":
-        return anomalies.recorded(loss.place, FindingKind.NAT_EXHAUSTED, loss.evidence)
-    explainer = _BY_REASON.get(loss.reason)
-    return explainer(loss, drop) if explainer else None
 
 
 def _too_big(loss: Loss, drop: Step) -> Finding:
@@ -133,9 +174,8 @@ def _too_big(loss: Loss, drop: Step) -> Finding:
     elif not errors:
         cause += f" without an {icmp} error"
     remedy = "; and ".join(remedies) or f"raise the link's MTU, or lower the pods' to fit {limit}"
-    remedy, depth = remedy[0].upper() + remedy[1:], Depth.KERNEL
-    if kind is FindingKind.MTU_BLACK_HOLE:
-        depth = Depth.FIREWALL
+    remedy = remedy[0].upper() + remedy[1:]
+    depth = Depth.KERNEL if kind is FindingKind.MTU else Depth.FIREWALL
     return place.finding(kind, depth, cause, remedy, so="large transfers hang")
 
 
@@ -176,14 +216,6 @@ def _no_socket(loss: Loss, drop: Step) -> Finding | None:
     return place.finding(FindingKind.UNTRANSLATED_REPLY, Depth.KERNEL, cause, remedy)
 
 
-_BY_REASON: Final[Mapping[str, Callable[[Loss, Step], Finding | None]]] = {
-    "too_big": _too_big,
-    "link_broken": _broken_link,
-    "bad_checksum": _bad_checksum,
-    "no_socket": _no_socket,
-}
-
-
 def _wrong_neighbour(loss: Loss, state: str) -> Finding | None:
     """Describe the last entry that a packet used if it is "permanent" or "stale", and wrong."""
     used, evidence = loss.neighbour, loss.evidence
@@ -208,20 +240,6 @@ def _wrong_neighbour(loss: Loss, state: str) -> Finding | None:
     remedy = f"Delete the entry: {place.command(f'ip neigh del {ip} dev {name}')}"
     peer = owner.node if owner else ""
     return place.finding(FindingKind.WRONG_NEIGHBOUR, Depth.KERNEL, cause, remedy, peer)
-
-
-def _other_tunnel(loss: Loss, outer: Header) -> Finding | None:
-    """Describe a machine whose VXLAN device does not accept what another one sends."""
-    place, near = loss.place, machine_with(loss.evidence, outer["src"])
-    own = next((each for each in place.state["devices"] if each["kind"] == "vxlan"), None)
-    if own is None or (own["vni"], own["port"]) == (outer["vni"], outer["dport"]):
-        return None
-    cause = (
-        f"{near} sends VXLAN with VNI {outer['vni']} to UDP {outer['dport']}, but {place}'s "
-        f"{own['name']} uses VNI {own['vni']} on UDP {own['port']}"
-    )
-    remedy = f"Give both nodes the same settings; compare: {place.command('ip -d link')}"
-    return place.finding(FindingKind.TUNNEL_MISMATCH, Depth.KERNEL, cause, remedy, near)
 
 
 def explain_stopped(attempt: Attempt, evidence: Evidence) -> Finding | None:
