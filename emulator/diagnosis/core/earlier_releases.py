@@ -13,7 +13,7 @@ from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import ProbeOutcome, RequestOutcome, Step
-    from podwire.emulator.host.control.node_state import Blocked, Device, ImpairedLink
+    from podwire.emulator.host.control.node_state import Device, ImpairedLink
     from podwire.emulator.net.steps import MatchedRule
 
 # The first pattern that is in the detail of a step decides.
@@ -92,8 +92,3 @@ def link_delays(link: ImpairedLink) -> bool:
 def qdisc_loses(device: Device) -> bool:
     """Return ``Device.qdisc_loses``."""
     return device.get("qdisc_loses", device["qdisc_effect"].startswith("loses"))
-
-
-def session_protocol(blocked: Blocked) -> str:
-    """Return ``Blocked.session``."""
-    return blocked.get("session", blocked["purpose"].rpartition(" ")[2])

@@ -7,11 +7,18 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
-from podwire.emulator.diagnosis.core.routing import firewalls, kernels, machines, sessions, settings
+from podwire.emulator.diagnosis.core.routing import (
+    deviations,
+    firewalls,
+    interfaces,
+    machines,
+    sessions,
+    settings,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.diagnosis.core.fabric import Fabric
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
@@ -29,50 +36,54 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
 
 
 def _survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
+    """Collect the obstacles in rounds, each of which may explain the next.
+
+    A link breaks a session between routers, which withdraws a route, without which the sessions
+    between nodes fail.
+    """
     roots = list(machines.failed_machines(evidence))
-    roots += machines.failed_links(evidence, frozenset().union(*(each.nodes for each in roots)))
+    failed = frozenset().union(*(each.nodes for each in roots))
+    roots += interfaces.failed_interfaces(evidence)
+    roots += machines.failed_links(evidence, failed)
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
     roots += settings.disagreements(evidence)
     roots += settings.unconnected_pods(evidence)
+    roots += [*deviations.mismatches(evidence, roots)]
     fabric = None
     if evidence.topology.is_routed:
-        from podwire.emulator.diagnosis.core.fabric.checks import examine
+        from podwire.emulator.diagnosis.core.fabric import Fabric
 
-        fabric, roots = examine(evidence, roots)
-    else:
-        roots += [*kernels.mismatches(evidence, roots), *sessions.failed_sessions(evidence, roots)]
+        fabric = Fabric(evidence)
+        roots += interfaces.lost_carriers(evidence, roots)
+        fabric.add(roots)
+        with_routers = [*sessions.failed_sessions(evidence, roots, with_routers=True)]
+        fabric.add(with_routers)
+        fabric.state_consequences()
+        roots += with_routers
+    roots += [*sessions.failed_sessions(evidence, roots)]
     return fabric, sorted(roots, key=lambda each: each.finding.depth)
 
 
-def why_unreachable(evidence: Evidence, near: str, far: str) -> Finding | None:
+def why_unreachable(evidence: Evidence, near: str, far: str, has_crossed: bool) -> Finding | None:
     """Return why packets do not pass between the pods of two nodes; None if nothing is known.
 
     Call it only after packets were lost, or a route was missing: a session can be down while its
-    routes still work.
+    routes still work.  If a packet ``has_crossed``, a failed daemon counts only by its effects.
     """
     found = obstacles(evidence)
     between = [each for each in found if each.separates(near, far)]
+    of_routes = [each for each in between if Breaks.ROUTES in each.breaks]
+    stores = (each for each in found if Breaks.ROUTES in each.breaks and not each.daemon)
     ranked = (
         *(each for each in between if Breaks.PODS in each.breaks),
         # A daemon that has nothing to do with sessions, such as a policy controller, comes later.
-        *(each for each in between if Breaks.ROUTES in each.breaks and each.finding.effects),
-        *(each for each in between if Breaks.ROUTES in each.breaks),
-        *(
-            each
-            for each in found
-            if Breaks.ROUTES in each.breaks
-            and not each.daemon
-            and (each.separates(near, ETCD) or each.separates(far, ETCD))
-        ),
+        *(each for each in of_routes if each.finding.effects),
+        *(each for each in of_routes if not (has_crossed and each.daemon)),
+        *(each for each in stores if each.separates(near, ETCD) or each.separates(far, ETCD)),
     )
     return ranked[0].finding if ranked else None
-
-
-def is_idle_daemon(finding: Finding) -> bool:
-    """Whether a finding is a failed daemon of whose work nothing is known to be missing."""
-    return finding.depth is Depth.DAEMON and not finding.effects
 
 
 def why_stale(evidence: Evidence, node: str) -> Finding | None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.objects import machine_of
+from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
+from podwire.emulator.diagnosis.core.services.addresses import services_at
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,23 +24,12 @@ def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
 def _candidates(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
     target = attempt.destination
     # The pods behind the target, also those that are not ready and so got no probe.
-    addresses = {exchange.address for exchange in attempt.exchanges}
     names = target.name, target.host.partition(".")[0]
-    services = [
-        each
-        for each in evidence.all("Service")
-        if each["spec"].get("clusterIP") in addresses or each["metadata"]["name"] in names
-    ]
-    selectors = [
-        (each["metadata"]["namespace"], each["spec"]["selector"].items())
-        for each in services
-        if each["spec"].get("selector")
-    ]
-    for pod in evidence.all("Pod"):
-        meta, labels = pod["metadata"], (pod["metadata"].get("labels") or {}).items()
-        is_selected = any(meta["namespace"] == ns and wanted <= labels for ns, wanted in selectors)
-        if is_selected or (meta["name"], meta["namespace"]) == (target.name, target.namespace):
-            yield machine_of(pod["spec"].get("nodeName") or "", evidence)
+    services = [each for each in evidence.all("Service") if each["metadata"]["name"] in names]
+    services += (each for e in attempt.exchanges for each in services_at(e.address, evidence))
+    pods = [pod for each in services for pod in selected_pods(each, evidence)]
+    for pod in filter(None, (evidence.get("Pod", target.name, target.namespace), *pods)):
+        yield machine_of(pod["spec"].get("nodeName") or "", evidence)
     # A route reflector or a relay.
     for state in evidence.nodes.values():
         yield from (each["peer"] for each in state["sessions"] if not each["up"])

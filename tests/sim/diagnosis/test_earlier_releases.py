@@ -26,7 +26,6 @@ NEWER_FIELDS = {
     "verify_message",
     "delays",
     "qdisc_loses",
-    "session",
     "deviations",
     "assigned",
 }

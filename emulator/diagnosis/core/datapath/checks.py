@@ -13,8 +13,12 @@ from podwire.emulator.diagnosis.core.objects import listed
 from podwire.emulator.diagnosis.core.obstacle import heal_all, on_node, reported
 from podwire.emulator.diagnosis.core.places import place_at, places
 from podwire.emulator.diagnosis.core.reach import obstacles
-from podwire.emulator.diagnosis.core.routing.deviations import describe, is_larger_mtu, key_of
-from podwire.emulator.diagnosis.core.routing.kernels import obstacle_for
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    describe,
+    is_larger_mtu,
+    key_of,
+    obstacle_for,
+)
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.faults import LinkFault, ProcessFault
 

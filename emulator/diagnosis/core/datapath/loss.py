@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.diagnosis.core.journey import journey_of, place_of
 from podwire.emulator.diagnosis.core.places import machine_with, place_at, place_with
 from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, end_at, is_allowed
-from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
+from podwire.emulator.diagnosis.core.reach import obstacles, why_unreachable
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
@@ -185,8 +185,11 @@ class Loss:
         has_crossed = self.end["node"] == self.far
         first = self.journey.going(self.end["direction"])[0]
         near = first["node"] if has_crossed else self.end["node"]
-        found = why_unreachable(self.evidence, near, self.far) if near != self.far else None
-        return None if found and has_crossed and is_idle_daemon(found) else found
+        return (
+            why_unreachable(self.evidence, near, self.far, has_crossed)
+            if near != self.far
+            else None
+        )
 
     @property
     def has_obstacle(self) -> bool:

@@ -8,11 +8,11 @@ from podwire.emulator.diagnosis.core.finding import Depth, Subject
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.core.objects import selected_pods, subject
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
-from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
+from podwire.emulator.diagnosis.core.places import machine_with
+from podwire.emulator.diagnosis.core.reach import obstacles, why_unreachable
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.kube.apimachinery.objects import is_true
-from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -46,11 +46,10 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
         return next((each.finding for each in obstacles(evidence) if key in each.pods), None)
     for exchange in attempt.exchanges:
         if exchange.purpose == "connect" and exchange.result in ("timeout", "unreachable"):
-            far = _machine_at(exchange.endpoint or exchange.address, evidence)
-            if far and (found := why_unreachable(evidence, attempt.client.node, far)):
-                has_crossed = any(step["node"] == far for step in exchange.steps)
-                if not (has_crossed and is_idle_daemon(found)):
-                    return found
+            far = machine_with(evidence, exchange.endpoint or exchange.address)
+            has_crossed = any(step["node"] == far for step in exchange.steps)
+            if far and (found := why_unreachable(evidence, attempt.client.node, far, has_crossed)):
+                return found
     return None
 
 
@@ -66,13 +65,6 @@ def involved(attempt: Attempt, failed: Sequence[Exchange], evidence: Evidence) -
             found.add(Subject("Network", evidence.network))
             found.update(Subject(kind, end["node"]) for kind in ("Machine", "Node"))
     return found
-
-
-def _machine_at(address: str, evidence: Evidence) -> str:
-    if (pod := evidence.pods_by_address.get(address)) is not None:
-        return str(pod["spec"].get("nodeName", ""))
-    machine = evidence.topology.by_address.get(parse_address(address)) if address else None
-    return "" if machine is None else machine.name
 
 
 def _pods_of(topic: Subject, evidence: Evidence) -> Sequence[Object]:

@@ -11,8 +11,12 @@ from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
 from podwire.emulator.diagnosis.core.finding import as_clause
 from podwire.emulator.diagnosis.core.places import is_in, is_router, place_with
 from podwire.emulator.diagnosis.core.reach import obstacles
-from podwire.emulator.diagnosis.core.routing.deviations import describe, deviations_at, key_of
-from podwire.emulator.diagnosis.core.routing.kernels import obstacle_for
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    describe,
+    deviations_at,
+    key_of,
+    obstacle_for,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -6,13 +6,24 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import log_of
-from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
-from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, version_of
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.objects import kubectl
-from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, reported
-from podwire.emulator.diagnosis.core.places import place_at
+from podwire.emulator.diagnosis.core.obstacle import (
+    MAX_NAMES,
+    MAX_REPAIRED,
+    Breaks,
+    Obstacle,
+    listed,
+    on_node,
+    reported,
+)
+from podwire.emulator.diagnosis.core.places import is_router, place_at
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import Place
@@ -61,6 +72,11 @@ _KINDS: Final = {
     **dict.fromkeys(("ip_default_ttl", "hop_limit"), FindingKind.TTL_EXPIRED),
     **dict.fromkeys(("icmp_echo_ignore_all", "echo_ignore_all"), FindingKind.PINGS_IGNORED),
 }
+_CONSEQUENCES: Final = {
+    "mtu": "packets that fit only the larger MTU can be lost",
+    "hairpin": "the pod {pod} cannot reach itself through a Service",
+    "rules": "packets that depend on them are not forwarded or translated",
+}
 
 
 def deviations_at(place: Place, evidence: Evidence) -> list[Mismatch]:
@@ -92,8 +108,13 @@ def sentence(at: object, deviation: Mismatch) -> str:
     return text.format(at=at, **{**deviation, "wanted": deviation["wanted"] or "empty"}) + reason
 
 
-def recreating(pod: Object) -> str:
-    """Return the remedy that gives a pod a new network, also if no controller would replace it."""
+def _remedy(commands: str, node: str, pod: Object | None, evidence: Evidence) -> str:
+    """Return the remedy with these commands; without any, a pod needs a new network."""
+    if commands:
+        return f"Repair it: {commands}"
+    if pod is None:
+        log = log_of(node, is_supervised=evidence.is_supervised)
+        return f"Check the daemon's settings and the node's log: {log}"
     if pod["metadata"].get("ownerReferences"):
         return f"Recreate the pod: {kubectl('delete', pod, 'pod')}"
     manifest = kubectl("get", pod, "pod", "-o", "json")
@@ -117,13 +138,92 @@ def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = ""
         e for e in others if place.is_machine and e and deviation in deviations_at(e, evidence)
     ]
     repair = reported(deviation["repair"])
-    if repair:
-        commands = (each.command(repair) for each in (place, *alike)[:MAX_REPAIRED])
-        remedy = f"Repair it: {' && '.join(map(str, commands))}"
-    elif place.pod is not None:
-        remedy = recreating(place.pod)
-    else:
-        remedy = f"Check the log: {log_of(place.node, is_supervised=evidence.is_supervised)}"
+    commands = (str(each.command(repair)) for each in (place, *alike)[:MAX_REPAIRED] if repair)
+    remedy = _remedy(" && ".join(commands), place.node, place.pod, evidence)
     kind = kind or FindingKind.of(f"{deviation['kind']}-mismatch")
     found = place.finding(kind, Depth.KERNEL, sentence(place, deviation), remedy, so=so)
     return replace(found, effects=tuple(f"{sentence(each, deviation)}." for each in alike))
+
+
+def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
+    """Add what kernels lack to the effects of ``roots``, and yield the rest."""
+    for name, node in evidence.nodes.items():
+        if not node["mismatches"] or name in evidence.starting:
+            continue
+        own = [root for root in roots if name in root.nodes or name in root.peers]
+        groups: dict[tuple[str, str], list[Mismatch]] = {}
+        changed = {each["subject"] for each in node["mismatches"] if key_of(each) == "mac"}
+        for each in node["mismatches"]:
+            if each["kind"] in ("sysctl", "route", "shadow") and is_router(evidence, name):
+                continue  # reported with the paths that it breaks
+            root = next((root for root in own if _explains(root, name, each)), None)
+            if root is not None:
+                root.deviations.append(each)
+                # What the machine itself wants is the obstacle.
+                root.add_effects([f"{sentence(name, each)}."] * (each["daemon"] != "node"))
+            elif each["kind"] == "neighbour" and each.get("device") in changed:
+                # A new MAC address flushes a device's neighbors.
+                groups.setdefault(("mac", each["device"]), []).append(each)
+            else:
+                subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
+                if each["kind"] == "shadow":
+                    subject = each["found"]
+                groups.setdefault((key_of(each), subject), []).append(each)
+        yield from (_obstacle(evidence, name, each) for each in groups.values())
+
+
+def obstacle_for(place: Place, deviation: Mismatch, found: Sequence[Obstacle]) -> Obstacle | None:
+    """Return the obstacle that already reports or explains a deviation, or None."""
+
+    def is_same(other: Mismatch) -> bool:
+        if not place.is_machine:  # the two ends of a veth go together
+            is_gone = deviation["aspect"] == other["aspect"] == "missing"
+            return is_gone and other["pod"] in place.state.get("assigned", ())
+        is_shadow = other["kind"] == "shadow" and other["repair"] == deviation["repair"]
+        return is_shadow or other == deviation
+
+    own = (each for each in found if place.node in each.nodes or place.node in each.peers)
+    return next((each for each in own if any(map(is_same, each.deviations))), None)
+
+
+def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
+    """Return whether an obstacle is why a daemon's state is not in a node's kernel."""
+    if root.daemon:
+        return root.daemon == mismatch["daemon"]
+    if root.finding.kind in (FindingKind.NIC_DOWN, FindingKind.NIC_ADDRESS):
+        return name in root.nodes and (mismatch["daemon"] == "node" or mismatch["kind"] == "route")
+    # The kernel rejected what an unworkable setting made the daemon want.
+    return root.finding.depth is Depth.CONFIGURATION and bool(mismatch["reason"]) and not root.pods
+
+
+def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obstacle:
+    # Without kube-proxy's rules, a client fails first.
+    first, *others = sorted(group, key=lambda each: each["daemon"] != "kube-proxy")
+    key, daemon = key_of(first), first["daemon"]
+    peers = frozenset(each["peer"] for each in group) - {""}
+    # A pod's device is known by one of its addresses, in both versions.
+    view = evidence.of_version(version_of(first["pod"])) if first["pod"] else evidence
+    pod = view.pods_by_address.get(first["pod"])
+    pod_name = pod["metadata"]["name"] if pod else first["pod"]
+    breaks, consequence = Breaks.PODS, "its pods and those on other nodes cannot communicate"
+    if daemon == "kube-proxy" and key == "rules":
+        breaks, consequence = Breaks.SERVICES, "connections to Services fail there"
+    elif key in _CONSEQUENCES:
+        breaks, consequence = Breaks.NOTHING, _CONSEQUENCES[key].format(pod=pod_name)
+    elif any(first["subject"] == sysctl for sysctl, _ in BRIDGE_FILTERING_OF.values()):
+        breaks, consequence = Breaks.NOTHING, "replies between its pods bypass Service translation"
+    elif pod_name:
+        breaks, consequence = Breaks.NOTHING, f"the pod {pod_name} is unreachable"
+    elif peers:
+        consequence = f"it cannot reach the pods on {listed(peers)}"
+    repairs = [e["repair"] for e in (first, *others) if e["repair"] and key_of(e) == key]
+    is_restartable = key != "shadow" and daemon in evidence.nodes[name]["daemons"]
+    if is_restartable and len(set(repairs)) > MAX_NAMES:
+        repairs = [f"systemctl restart {daemon}"]
+    remedy = _remedy(on_node(name, map(reported, repairs[:MAX_REPAIRED])), name, pod, evidence)
+    kind, cause = FindingKind.of(f"{first['kind']}-mismatch"), sentence(name, first)
+    peer = first["peer"] if len(peers) == 1 else ""
+    finding = about_machine(kind, Depth.KERNEL, name, cause, remedy, peer, consequence)
+    finding = replace(finding, effects=tuple(f"{sentence(name, each)}." for each in others))
+    finding = replace(finding, is_note=all(map(is_larger_mtu, group)))
+    return Obstacle(finding, breaks, frozenset([name]), peers, deviations=[*group])

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text import phrases
-from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
 # By ``Blocked.affects``, the most serious first.
 _EFFECTS: Final = {
     "pods": (Breaks.PODS, "no traffic passes between its pods and those on {peers}"),
-    "forwarding": (Breaks.NOTHING, "connections to or from its pods fail"),
+    "forwarding": (Breaks.NOTHING, "such connections to or from its pods fail"),
     "transit": (Breaks.NOTHING, "such packets are lost if their path leads through it"),
     "api": (Breaks.SERVICES | Breaks.KUBELET, "its rules for Services and its pods are outdated"),
     "routes": (Breaks.ROUTES, "it cannot reliably exchange routes with {peers}"),
@@ -94,7 +93,9 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     where = f"by the policy of {places}" if all(e.is_policy for e in rules) else f"in {places}"
     firewall = f"On {listed(names)}, the firewall" if names[1:] else f"{name}'s firewall"
     cause = f"{firewall} {verb} {phrases.listed(shown)} {where}"
-    so = _consequence(evidence, names, group, "other nodes" if is_general else listed(peers))
+    so = _EFFECTS[group[0]["affects"]][1].format(
+        peers="other nodes" if is_general else listed(peers)
+    )
     repairs = [reported(each["repair"]) for each in group]
     commands = " && ".join(on_node(each, repairs) for each in names[:MAX_REPAIRED])
     rest = f" (here for {MAX_REPAIRED} of {len(names)} machines)" if names[MAX_REPAIRED:] else ""
@@ -111,24 +112,6 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     return Obstacle(finding, breaks, frozenset(names), frozenset(peers), filters_transit=is_transit)
 
 
-def _consequence(evidence: Evidence, names: Sequence[str], group: list[Blocked], peers: str) -> str:
-    """Describe what fails because of the first, most serious entry."""
-    first = group[0]
-    if first["affects"] == "forwarding" and all(each["port"] for each in group):
-        return "such connections to or from its pods fail"
-    if first["affects"] == "routes" and first["purpose"] != ETCD and len(names) == 1:
-        protocol, sessions = (
-            earlier_releases.session_protocol(first),
-            evidence.nodes[names[0]]["sessions"],
-        )
-        failed = [each for each in sessions if each["protocol"] == protocol and not each["up"]]
-        if failed:
-            lost = listed({each["peer"] or each["address"] for each in failed})
-            noun, verb = ("sessions", "are") if failed[1:] else ("session", "is")
-            return f"its {protocol} {noun} with {lost} {verb} down and no routes are exchanged"
-    return _EFFECTS[first["affects"]][1].format(peers=peers)
-
-
 def _peers(evidence: Evidence, blocked: Blocked) -> Sequence[str]:
     if blocked["affects"] in ("api", "kubelet"):
         return [API_SERVER]
@@ -141,10 +124,8 @@ def _traffic(group: Sequence[Blocked]) -> str:
     """Describe the entries of one purpose, such as "BGP (TCP port 179)"."""
     first = group[0]
     purpose = first["purpose"]
-    if first["affects"] == "api" or purpose == ETCD:
+    if first["affects"] in ("api", "kubelet") or purpose == ETCD:
         purpose = f"traffic with {purpose}"
-    elif first["affects"] == "kubelet":
-        purpose = f"requests to {purpose}"
     if first["protocol"] == "ipip":
         return f"{purpose} (protocol 4)"
     if not all(each["port"] for each in group):

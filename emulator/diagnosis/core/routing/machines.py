@@ -11,6 +11,7 @@ from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_ma
 from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
+    MAX_REPAIRED,
     Breaks,
     Obstacle,
     heal_all,
@@ -18,22 +19,18 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     sides,
 )
+from podwire.emulator.diagnosis.core.places import is_router
 from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.host.control.reasons import Reason
-from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments
 from podwire.emulator.net.faults import machine as endpoint
-from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import NamespaceState, SystemPodState
-    from podwire.emulator.net.topology import Machine
+    from podwire.emulator.host.control.node_state import SystemPodState
 
-# A remedy has a command for each of so many nodes.
-MAX_COMMANDS: Final = 8
 _STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
 _SERVERS: Final = {
     API_SERVER: ("The API server", "pods, Services and their rules on nodes are not updated"),
@@ -63,13 +60,12 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         silent[API_SERVER] = evidence.api_error
     yield from _lost_hosts(evidence)
     for name, reason in silent.items():
-        if evidence.hosts.get(name) in evidence.lost:
+        is_starting = name in evidence.starting and name not in _SERVERS
+        if is_starting or name in evidence.slow or evidence.hosts.get(name) in evidence.lost:
             continue
         state = known[name].state if name in known else "running"
-        if name in evidence.slow or (name in evidence.starting and name not in _SERVERS):
-            continue
         label, consequence = _SERVERS.get(name, (name, "it and its pods are unreachable"))
-        if name in known and known[name].kind == "router":
+        if is_router(evidence, name):
             label, consequence = f"Router {name}", "it forwards no packets"
         cause = f"{label} {_STATES.get(state, 'does not respond')}"
         remedy = f"Restore it: {suggest('heal', name)}"
@@ -119,13 +115,9 @@ def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
 
 
 def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
-    """Yield the NICs that are down and the impaired links, except those to ``failed`` machines."""
+    """Yield the impaired links, except those to ``failed`` machines."""
     pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
     for name, node in evidence.nodes.items():
-        machine = evidence.topology.by_name.get(name)
-        # A machine with several links is not cut off by one of them.
-        if machine is not None and machine.interfaces and not is_multihomed(machine):
-            yield from _failed_nic(machine, node["namespaces"][0], evidence)
         if name in failed:
             continue
         for link in node["links"]:
@@ -152,16 +144,15 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
             yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
 
 
-def _link_faults(evidence: Evidence) -> list[LinkFault]:
-    return [each.fault for each in evidence.topology.faults if isinstance(each.fault, LinkFault)]
-
-
-def _between(
-    faults: list[LinkFault], sources: frozenset[str], targets: frozenset[str]
-) -> Iterator[Impairment]:
-    """Yield the impairments that the faults apply in one direction."""
-    for source, target in product(sources, targets):
-        yield from impairments(faults, endpoint(source), endpoint(target))
+def _faults(
+    evidence: Evidence, sources: frozenset[str], targets: frozenset[str]
+) -> Iterator[tuple[LinkFault, Impairment]]:
+    """Yield the faults that apply in one direction, with each impairment."""
+    for active, source, target in product(evidence.topology.faults, sources, targets):
+        if isinstance(fault := active.fault, LinkFault):
+            yield from (
+                (fault, e) for e in impairments([fault], endpoint(source), endpoint(target))
+            )
 
 
 def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> frozenset[str]:
@@ -175,12 +166,8 @@ def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> fr
 
 def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     """Return the remedy for a link, which spares other faults if only one can be responsible."""
-    faults = [
-        each
-        for each in _link_faults(evidence)
-        if any(_between([each], near, far)) or any(_between([each], far, near))
-    ]
-    if len(faults) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
+    faults = [each for each, _ in (*_faults(evidence, near, far), *_faults(evidence, far, near))]
+    if len({*map(id, faults)}) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
         return heal_all()
     ends = (",".join(each.name for each in side) for side in (faults[0].near, faults[0].far))
     return f"Restore the link: {suggest('heal', *filter(None, ends))}"
@@ -188,71 +175,32 @@ def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
 
 def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
-
-    def is_cut(sources: frozenset[str], targets: frozenset[str]) -> bool:
-        return any(each.loss == 100 for each in _between(_link_faults(evidence), sources, targets))
-
-    if is_cut(near, far) == is_cut(far, near):
-        return ""
-    sources, targets = (near, far) if is_cut(near, far) else (far, near)
-    return f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
-
-
-def is_multihomed(machine: Machine) -> bool:
-    """Whether a machine is a router, or has several links."""
-    return machine.kind == "router" or sum(e.segment != MANAGEMENT for e in machine.interfaces) > 1
-
-
-def default_route(machine: Machine) -> list[str]:
-    """Return the command that restores a machine's default route, if it has a gateway."""
-    word = "nexthop via" if machine.gateways[1:] else "via"
-    hops = " ".join(f"{word} {format_ip(each)}" for each in machine.gateways)
-    return [f"ip route replace default {hops}"] if hops else []
-
-
-def _failed_nic(machine: Machine, root: NamespaceState, evidence: Evidence) -> Iterator[Obstacle]:
-    """Yield an obstacle if a machine's only NIC is down or has lost its address."""
-    name, nic = machine.name, machine.nic.name
-    address = str(machine.nic.addresses[0]) if machine.nic.addresses else ""
-    present = {each.partition("/")[0] for d in root["devices"] for each in d["addresses"]}
-    if any(each["name"] == nic and not each["up"] for each in root["devices"]):
-        kind, cause = FindingKind.NIC_DOWN, f"{name}'s {nic} is down"
-        so = "the node and its pods reach no other machine"
-        action = "Set it up, and restore the default route that Linux removed"
-        line = f"ip link set {nic} up"
-    elif address and address.partition("/")[0] not in present and name not in evidence.starting:
-        kind, cause = FindingKind.NIC_ADDRESS, f"{name}'s {nic} has lost its address {address}"
-        so = "no other machine reaches the node or its pods"
-        action, line = "Restore it", f"ip addr add {address} dev {nic}"
-    else:
-        return
-    remedy = f"{action}: {on_node(name, [line, *default_route(machine)])}"
-    finding = about_machine(kind, Depth.LINK, name, cause, remedy, so=so)
-    yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+    ways = (near, far), (far, near)
+    cut = [way for way in ways if any(each.loss == 100 for _, each in _faults(evidence, *way))]
+    return "from {} to {}".format(*(listed(e, "machines") for e in cut[0])) if len(cut) == 1 else ""
 
 
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; nodes with the same fault share a finding."""
-    routers = {each.name for each in evidence.topology.of_kind("router")}
     groups: dict[tuple[str, str, float, bool, str, str], list[str]] = {}
     for name, node in evidence.nodes.items():
         for each in () if name in evidence.starting else node["daemon_faults"]:
             daemon, state = each["daemon"], each["state"]
             why = _why_no_pod(evidence, name, daemon) if state == "no-pod" else ("", "")
-            key = daemon, state, each["delay_s"], name in routers, *why
+            key = daemon, state, each["delay_s"], is_router(evidence, name), *why
             groups.setdefault(key, []).append(name)
-    for (daemon, state, delay_s, is_router, setting, remedy), names in groups.items():
-        breaks, consequence = _ROUTER_DAEMON if is_router else _DAEMONS.get(daemon, _NETWORK_DAEMON)
+    for (daemon, state, delay_s, of_router, setting, remedy), names in groups.items():
+        breaks, consequence = _ROUTER_DAEMON if of_router else _DAEMONS.get(daemon, _NETWORK_DAEMON)
         if evidence.network and daemon == networks.find(evidence.network).policy_unit:
             consequence = "the node's rules do not follow policies and pods"
         predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
         if state == "slow":
             breaks, consequence = Breaks.NOTHING, "changes take effect late"
-        first = names[:MAX_COMMANDS]
+        first = names[:MAX_REPAIRED]
         command = " && ".join(str(suggest("heal", f"{x}/{daemon}")) for x in first)
         if state == "stopped":
             command = " && ".join(on_node(x, [f"systemctl start {daemon}"]) for x in first)
-        which = " on each node, as in" if names[MAX_COMMANDS:] else ""
+        which = " on each node, as in" if names[MAX_REPAIRED:] else ""
         remedy = remedy or f"Restore it{which}: {command}"
         who = f"{daemon} on {listed(names)}" if names[1:] else f"{names[0]}'s {daemon}"
         cause = f"{who} {predicate}" + (f", because {setting}" if setting else "")

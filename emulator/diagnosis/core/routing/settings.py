@@ -14,11 +14,8 @@ from podwire.emulator.diagnosis.core.finding import (
     about_machine,
     causing,
 )
-from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
+from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
-from podwire.emulator.diagnosis.core.routing.machines import MAX_COMMANDS
-from podwire.emulator.net.addr import Prefix
-from podwire.emulator.net.topology import Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -73,7 +70,7 @@ def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
         groups = sorted(settings[key].items(), key=lambda group: len(group[1]))
         near, far = groups[0][1], [name for _, names in groups[1:] for name in names]
         used = ", but ".join(f"{value} on {listed(names)}" for value, names in groups)
-        remedy = with_commands("Make all nodes agree", [*repairs][:MAX_COMMANDS])
+        remedy = with_commands("Make all nodes agree", [*repairs][:MAX_REPAIRED])
         kind, cause = FindingKind.TUNNEL_MISMATCH, f"{daemon} runs with {key} {used}"
         so = "the pods of these nodes cannot communicate"
         finding = about_machine(kind, Depth.CONFIGURATION, near[0], cause, remedy, so=so)
@@ -117,7 +114,9 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
         remedy = f"Read the plugin's error: {describe}"
         if is_full:
             kind, depth = FindingKind.NO_FREE_ADDRESS, Depth.CONFIGURATION
-            cause, so = f"{node}'s {_range_of(evidence, node)} has no free address.", stuck
+            subnets = evidence.nodes[node]["subnets"] if node in evidence.nodes else []
+            pool = f"subnet {subnets[0]}" if len(subnets) == 1 else "address pool"
+            cause, so = f"{node}'s {pool} has no free address.", stuck
             remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
         reported = evidence.nodes[node]["misconfigurations"] if node in evidence.nodes else []
         for each in (each for each in reported if each["kind"] == FindingKind.NO_POD_NETWORK):
@@ -125,16 +124,3 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
         about = Subject("Machine", node)
         finding = causing(Finding(kind, depth, cause, remedy, about, node=node), so)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(pods))
-
-
-def _range_of(evidence: Evidence, node: str) -> str:
-    """Name the range of a node's pods: the subnet of its bridge, if that is in the pod network."""
-    if node in evidence.nodes and evidence.pod_cidr:
-        bridges = (
-            d for d in evidence.nodes[node]["namespaces"][0]["devices"] if d["kind"] == "bridge"
-        )
-        for address in (each for bridge in bridges for each in bridge["addresses"]):
-            subnet = Address.parse(address).subnet
-            if subnet.network in Prefix.parse_any(evidence.pod_cidr):
-                return f"subnet {subnet}"
-    return "address pool"

@@ -1,21 +1,26 @@
-"""Finds the paths between machines through routers, and the obstacles on them."""
+"""Finds the paths between machines through routers, and the obstacles on them.
+
+Only routed clusters import this module.
+"""
 
 from __future__ import annotations
 
-from functools import cached_property
+from functools import partial
+from itertools import permutations
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.diagnosis.core.obstacle import Breaks
-from podwire.emulator.net.addr import Prefix, parse_address
+from podwire.emulator.diagnosis.core.finding import Depth, causing
+from podwire.emulator.diagnosis.core.obstacle import Breaks, listed, sides
+from podwire.emulator.net.addr import Prefix, format_ip, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
     from podwire.emulator.host.control.node_state import Route
-    from podwire.emulator.net.topology import Interface, Machine, Port
+    from podwire.emulator.net.topology import Interface
 
 
 class Crossing(NamedTuple):
@@ -33,17 +38,24 @@ class Fabric:
         self.evidence, self.topology = evidence, evidence.topology
         self.routers = frozenset(each.name for each in self.topology.of_kind("router"))
         self.obstacles: list[Obstacle] = []
-        self._tables: dict[str, dict[int, dict[int, list[Route]]]] = {}
         self._cuts: dict[tuple[str, str, bool], list[Obstacle]] = {}
-        self._routers_on = {
+        self.routers_on = {
             name: [port for port in ports if port.machine.name in self.routers]
             for name, ports in self.topology.ports.items()
         }
 
     def add(self, obstacles: Sequence[Obstacle]) -> None:
-        """Take these obstacles into account."""
+        """Take these obstacles into account, and tell those on a path whom they separate."""
+        # Wrong kernel state cuts no link and ends no session.
+        obstacles = [each for each in obstacles if each.finding.depth is not Depth.KERNEL]
         self.obstacles += (e for e in obstacles if e.breaks & (Breaks.PODS | Breaks.ROUTES))
         self._cuts.clear()
+        for each in obstacles:
+            # A fault between distant machines lies on no path.
+            near, far = (self._segments(names) for names in (each.nodes, each.peers))
+            is_local = not each.peers or near & far
+            if each.segment or (is_local and (each.nodes | each.peers) & self.routers):
+                each.lies_between = partial(self._lies_between, each)
 
     # The topology
 
@@ -57,25 +69,19 @@ class Fabric:
         """Return one of ``nics``, or None."""
         return next((each for each in self.nics(name) if each.name == device), None)
 
-    def others_on(self, name: str, nic: Interface) -> list[Port]:
-        """Return the other ends of a machine's link."""
-        return [each for each in self.topology.ports[nic.segment] if each.machine.name != name]
-
-    def shared_nic(self, name: str, other: str) -> Interface | None:
-        """Return a machine's interface on a link with another machine, or None."""
-        segments = {each.segment for each in self.nics(other)}
-        return next((each for each in self.nics(name) if each.segment in segments), None)
+    def _segments(self, names: Iterable[str]) -> set[str]:
+        return {nic.segment for name in names for nic in self.nics(name)}
 
     def neighbour(self, nic: Interface, ip: int) -> str:
         """Return the machine that answers ARP for an address on an interface's link, or ""."""
         owner = self.topology.by_address.get(ip)
         name = owner.name if owner else dict(self.topology.floating).get(ip, "")
-        return name if any(each.segment == nic.segment for each in self.nics(name)) else ""
+        return name if nic.segment in self._segments([name]) else ""
 
-    @cached_property
-    def hosts(self) -> list[Machine]:
-        """The nodes, clients and other machines that do not forward."""
-        return [*self.topology.of_kind("node", "machine", "client")]
+    def via(self, crossing: Crossing) -> str:
+        """Return the address of the far end of a link."""
+        nic = next(each for each in self.nics(crossing.far) if each.segment == crossing.segment)
+        return format_ip(nic.addresses[0].ip)
 
     def path(self, start: str, goal: str) -> list[Crossing]:
         """Return a shortest path through routers, whatever has failed; empty if there is none."""
@@ -86,7 +92,7 @@ class Fabric:
     ) -> list[Crossing]:
         paths: dict[str, list[Crossing]] = {start: []}
         queue = [start]
-        last = {each.segment for each in self.nics(goal)}
+        last = self._segments([goal])
         for name in queue:
             for crossing in self._crossings_from(name, goal, last):
                 is_routed = needs_sessions or self.routers >= {name, crossing.far}
@@ -103,7 +109,7 @@ class Fabric:
         for nic in self.nics(name):
             if nic.segment in last:
                 yield Crossing(name, goal, nic.segment)
-            for port in self._routers_on[nic.segment]:
+            for port in self.routers_on[nic.segment]:
                 yield Crossing(name, port.machine.name, nic.segment)
 
     def cut_set(self, one: str, other: str, *, needs_sessions: bool = False) -> list[Obstacle]:
@@ -131,21 +137,61 @@ class Fabric:
         )
         return next((each for each in losing if _blocks(each, crossing)), None)
 
+    def _lies_between(self, obstacle: Obstacle, pair: tuple[str, str]) -> bool:
+        known = self.topology.by_name
+        one, other = ((name in known and known[name].runs_on) or name for name in pair)
+        if not (self.nics(one) and self.nics(other)):
+            return False
+        routers = (obstacle.nodes | obstacle.peers) & self.routers
+        distance = len(self.path(one, other))
+        detours = (len(self.path(each, one) + self.path(each, other)) for each in routers)
+        is_on_path = bool(routers) and all(each == distance for each in detours)
+        if is_on_path and (obstacle.filters_transit or self._routed_into(obstacle)):
+            return True
+        cut = self.cut_set(one, other, needs_sessions=Breaks.PODS not in obstacle.breaks)
+        return any(each is obstacle for each in cut)
+
+    def state_consequences(self) -> None:
+        """Make the causes of failed routers and links say what they do to the traffic now."""
+        for each in self.obstacles:
+            if each.lies_between is not None and each.is_physical:
+                each.finding = causing(each.finding, self._consequence(each))
+
+    def _consequence(self, obstacle: Obstacle) -> str:
+        groups = self._groups()
+        routed = [pair for pair in permutations(groups, 2) if self.path(*pair)[1:]]
+        if severed := [e for e in routed if any(cut is obstacle for cut in self.cut_set(*e))]:
+            near, far = (
+                [name for e in side for name in groups[e]] for side in next(sides(severed))
+            )
+            return f"{listed(near, 'machines')} cannot reach {listed(far, 'machines')}"
+        if not routed:
+            return ""
+        if protocols := self._routed_into(obstacle):
+            if "bird" in protocols:
+                return "the flows that hash to it are lost until BGP's hold time ends"
+            return "the flows that static routes still send there are lost"
+        is_routers = not self.routers.isdisjoint(obstacle.nodes | obstacle.peers)
+        if is_routers and not any(self.cut_set(min(obstacle.nodes), e) for e in obstacle.peers):
+            return "traffic takes the remaining paths, with less capacity and redundancy"
+        return ""
+
     # The routing tables
 
-    def lookup(self, name: str, ip: int) -> list[Route]:
-        """Return a machine's best route to an address, once for each next hop."""
-        if name not in self._tables and name in self.evidence.nodes:
-            self._tables[name] = _main_table(self.evidence.nodes[name]["namespaces"][0]["routes"])
-        for length, routes in self._tables.get(name, {}).items():
-            if found := routes.get(Prefix.of(ip, length).network):
-                return found
-        return []
+    def lookup(self, name: str, ip: int) -> Route | None:
+        """Return the route of a machine's main table that is used for an address, or None."""
+        state = self.evidence.nodes.get(name)
+        routes = (
+            (e for e in state["namespaces"][0]["routes"] if e["table"] == "main") if state else ()
+        )
+        matching = (each for each in routes if ip in Prefix.parse_any(each["dst"]))
+        # Of several with one prefix, the first has the lowest metric.
+        return max(matching, key=lambda each: Prefix.parse_any(each["dst"]).length, default=None)
 
-    def routed_into(self, obstacle: Obstacle) -> set[str]:
+    def _routed_into(self, obstacle: Obstacle) -> set[str]:
         """Return the protocols of the routes whose next hop is behind a failed link or machine."""
         found = set()
-        for name in self.evidence.nodes.keys() & {*self.routers, *self.groups()}:
+        for name in self.evidence.nodes.keys() & {*self.routers, *self._groups()}:
             for route in self.evidence.nodes[name]["namespaces"][0]["routes"]:
                 if route["via"] and (nic := self.nic(name, route["device"])):
                     far = self.neighbour(nic, parse_address(route["via"]))
@@ -153,10 +199,10 @@ class Fabric:
                         found.add(route["protocol"])
         return found
 
-    def groups(self) -> dict[str, list[str]]:
+    def _groups(self) -> dict[str, list[str]]:
         """Return the hosts that have the same links and obstacles, by one of them."""
         alike: dict[object, list[str]] = {}
-        for host in self.hosts:
+        for host in self.topology.of_kind("node", "machine", "client"):
             if host.name not in self.evidence.silent and host.name not in self.evidence.starting:
                 roles = tuple((host.name in e.nodes, host.name in e.peers) for e in self.obstacles)
                 key = tuple(each.segment for each in host.interfaces), roles
@@ -164,24 +210,6 @@ class Fabric:
         known = self.evidence.nodes
         # The first host whose state is known represents its group.
         return {min(names, key=lambda name: name not in known): names for names in alike.values()}
-
-
-def _main_table(routes: Sequence[Route]) -> dict[int, dict[int, list[Route]]]:
-    """Return the best routes of the main table by prefix length, longest first, and network."""
-    table: dict[int, dict[int, list[Route]]] = {}
-    for route in routes:
-        if route["table"] == "main":
-            prefix = Prefix.parse_any(route["dst"])
-            hops = table.setdefault(prefix.length, {}).setdefault(prefix.network, [])
-            # A route of another protocol has a higher metric.
-            if not hops or hops[0]["protocol"] == route["protocol"]:
-                hops.append(route)
-    return dict(sorted(table.items(), reverse=True))
-
-
-def address_of(machine: Machine) -> int:
-    """Return the address by which other machines know a machine."""
-    return machine.loopback or machine.ip
 
 
 def _blocks(obstacle: Obstacle, crossing: Crossing) -> bool:
