@@ -36,7 +36,11 @@ def felix_wants(programmed: Programmed, present: Container[str]) -> Wants:
     network, peers, family = programmed.network, programmed.peers, FAMILIES[programmed.version]
     devices = [
         WantedDevice(
-            each.name, each.mtu, each.mac, [(each.address, family.width)] if each.address else ()
+            each.name,
+            each.mtu,
+            each.mac,
+            [(each.address, family.width)] if each.address else (),
+            vxlan=(each.vni, each.port),
         )
         for each in network.tunnels
     ]

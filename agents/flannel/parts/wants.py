@@ -86,7 +86,8 @@ def _family_wants(known: Knowledge) -> Wants:
     devices, vteps = [], []
     if (link := state.link) is not None:
         mac = parse_vxlan_data(own.attrs.backend_data).vtep_mac
-        devices = [WantedDevice(link.name, link.mtu, mac, [Prefix.single(own.subnet.network)])]
+        addresses = [Prefix.single(own.subnet.network)]
+        devices = [WantedDevice(link.name, link.mtu, mac, addresses, vxlan=(link.vni, link.port))]
         vteps = [WantedVtep(link.name, ip, mac, state.fdb[mac]) for ip, mac in state.neighs.items()]
     return Wants(FLANNELD, "", devices, routes, vteps)
 

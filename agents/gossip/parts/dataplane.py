@@ -52,6 +52,8 @@ class Tunnel:
 
     name = TUNNEL
     overhead = OVERHEAD
+    # See ``WantedDevice``.
+    vxlan = 0, 0
 
     def __init__(self, linux: NetNs, nic: str) -> None:
         self._linux = linux
@@ -132,7 +134,14 @@ class Dataplane:
         return Wants(
             GOSSIP,
             restart_command(GOSSIP),
-            [WantedDevice(self._tunnel.name, self._tunnel.mtu, addresses=addresses)],
+            [
+                WantedDevice(
+                    self._tunnel.name,
+                    self._tunnel.mtu,
+                    addresses=addresses,
+                    vxlan=self._tunnel.vxlan,
+                )
+            ],
             routes,
             self._tunnel.vteps(),
             sysctls=[self._forwarding],

@@ -37,6 +37,7 @@ class VxlanTunnel(Tunnel):
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine.kernel.root, machine.nic)
         self._machine = machine
+        self.vxlan = VNI, machine.config.pod_network.ports.vxlan
         self._peers: set[int] = set()
 
     def create(self) -> None:

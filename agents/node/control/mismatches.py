@@ -107,6 +107,13 @@ def _device(
         yield differs("missing", name, "", "" if wanted.pod else wanted.create or wants.restart)
         return
     link = ns.link(name)
+    if all(wanted.vxlan) and (link.vni, link.port) != wanted.vxlan:
+        texts = (f"VNI {vni} on UDP {port}" for vni, port in (wanted.vxlan, (link.vni, link.port)))
+        should, found = texts
+        repair = one_command(f"ip link del {shlex.quote(name)}", wants.restart)
+        lost.add(name)
+        yield Difference("tunnel", name, should, found, repair, device=name)
+        return
     if not link.up:
         # Its routes were deleted when it went down.
         has_routes = wants.restart and not wanted.pod

@@ -197,7 +197,7 @@ class Mismatch(TypedDict):
 
     daemon: str
     # "device", "address", "route", "shadow" (a foreign route or ``ip rule`` that overrides a wanted
-    # route), "neighbour", "fdb", "rules" or "sysctl".  What was lost with a device is not listed.
+    # route), "tunnel", "neighbour", "fdb", "rules" or "sysctl"; not what was lost with a device.
     # Only among ``deviations``: "foreign-route", "foreign-rule" and "foreign-address", with the
     # prefix that they cover; "ip-rule"; "set" for a member; and "default-deny" for the end of a
     # chain, whose ``wanted`` is the rule's number and whose ``repair`` lacks a rule to insert.

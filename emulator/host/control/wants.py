@@ -25,7 +25,8 @@ class WantedDevice(NamedTuple):
     """A device that is up; empty fields are not compared.
 
     ``addresses`` have their prefix lengths.  ``pod`` is the address of the pod behind it.
-    ``create`` replaces ``Wants.restart`` as the repair of a missing device.
+    ``create`` replaces ``Wants.restart`` as the repair of a missing device.  ``vxlan`` is a VXLAN
+    device's VNI and UDP port.
     """
 
     name: str
@@ -36,6 +37,7 @@ class WantedDevice(NamedTuple):
     hairpin: bool = False
     pod: int = 0
     create: str = ""
+    vxlan: tuple[int, int] = (0, 0)
 
 
 class WantedRoute(NamedTuple):

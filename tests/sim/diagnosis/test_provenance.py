@@ -45,6 +45,13 @@ FAULTS = (
     Fault("veth-mtu", "node-1", "ip link set {veth} mtu 1000", ("{veth} has MTU 1000",)),
     Fault("untracked", "node-0", "iptables -t raw -I PREROUTING -j NOTRACK", ("node-0", "NOTRACK")),
     Fault("skipped", "node-0", "iptables -t nat -I PREROUTING -j RETURN", ("node-0", "RETURN")),
+    Fault(
+        "other-vni",
+        "node-1",
+        "ip link del flannel.1; ip link add flannel.1 type vxlan id 7 dstport 8472 dev eth0",
+        ("node-1's flannel.1 uses VNI 7 on UDP 8472 instead of VNI 1",),
+        is_found=True,
+    ),
     Fault("no-veth", "node-1", "ip link del {veth}", ("node-1 has lost {veth}", "w1")),
 )
 FIREWALL = (

@@ -178,7 +178,7 @@ def _rules(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
 _JUDGES: Final[Mapping[str, Callable[[Loss, Place, Mismatch], _Guilt]]] = {
     "sysctl": _sysctl,
     "mtu": _without_ipv6,
-    **dict.fromkeys(("missing", "down", "master", "address"), _device),
+    **dict.fromkeys(("missing", "down", "master", "address", "tunnel"), _device),
     **dict.fromkeys(("mac", "hairpin"), _link_layer),
     **dict.fromkeys(("neighbour", "fdb"), _tunnel_entry),
     **dict.fromkeys(("route", "ip-rule"), _routing),

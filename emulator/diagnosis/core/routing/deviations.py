@@ -34,6 +34,7 @@ _TEXTS: Final = {
     "missing": ("{at} has lost {subject}", ""),
     "down": ("", "{at}'s device {subject} is down"),
     "mac": ("", "{at}'s {subject} has the MAC address {found} instead of {wanted}"),
+    "tunnel": ("", "{at}'s {subject} uses {found} instead of {wanted}"),
     "mtu": ("", "{at}'s {subject} has MTU {found} instead of {wanted}"),
     "master": ("{at}'s {subject} is not attached to {wanted}", ""),
     "hairpin": ("", "Hairpin mode is off on {at}'s {subject}"),
