@@ -18,7 +18,7 @@ from podwire.emulator.diagnosis.core.explainers.service_failures import judged
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import external_addresses
-from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
+from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects

@@ -11,11 +11,12 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.kube.apimachinery.labels import from_label_selector
+from podwire.agents.networkpolicy.core.model import Block, Policy
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+    from podwire.agents.networkpolicy.core.model import Labels, Pods, Port
 
 # Marks new connections that a rule for sent packets accepts; weave-npc's mark.
 ACCEPTED: Final = "0x40000/0x40000"
@@ -138,32 +139,20 @@ class _Compiler:
         }
         self.lines: list[str] = []
 
-    def add(self, policy: Mapping[str, Any]) -> None:
+    def add(self, policy: Policy) -> None:
         """Add the rules of one policy."""
-        spec, namespace = policy["spec"], policy["metadata"]["namespace"]
-        selector = from_label_selector(spec.get("podSelector") or {})
         selected = [
-            pod
-            for pod in self._pods
-            if pod.is_local
-            and pod.namespace == namespace
-            and selector is not None
-            and selector.matches(pod.labels)
+            pod for pod in self._pods if pod.is_local and policy.selects(pod.namespace, pod.labels)
         ]
         if not selected:
             return
-        own = self._pod_match(selected, namespace, spec.get("podSelector") or {}, "local")
-        types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if "egress" in spec else [])]
-        if "Ingress" in types:
-            self._isolate("ingress", selected)
-            for rule in spec.get("ingress") or ():
-                for peer in self._peers(rule.get("from"), namespace):
-                    self._accept("ingress", peer, own, rule.get("ports"))
-        if "Egress" in types:
-            self._isolate("egress", selected)
-            for rule in spec.get("egress") or ():
-                for peer in self._peers(rule.get("to"), namespace):
-                    self._accept("egress", own, peer, rule.get("ports"))
+        own = self._pod_match(selected, policy.namespace, policy.pods, "local")
+        for direction in policy.directions:
+            self._isolate(direction, selected)
+            for rule in policy.rules(direction):
+                for peer in self._peers(rule.peers, policy.namespace):
+                    source, destination = (peer, own) if direction == "ingress" else (own, peer)
+                    self._accept(direction, source, destination, rule.ports)
 
     def _isolate(self, direction: str, pods: Iterable[Pod]) -> None:
         name = self._layout.isolated(direction)
@@ -171,11 +160,7 @@ class _Compiler:
         self.sets[name] = known._replace(members=known.members | {pod.ip for pod in pods})
 
     def _accept(
-        self,
-        direction: str,
-        source: _Match,
-        destination: _Match,
-        ports: Sequence[Mapping[str, Any]] | None,
+        self, direction: str, source: _Match, destination: _Match, ports: Sequence[Port]
     ) -> None:
         chain, target = f"{self._layout.chain}-INGRESS", "ACCEPT"
         if direction == "egress":
@@ -189,14 +174,11 @@ class _Compiler:
             if line not in self.lines:
                 self.lines.append(line)
 
-    def _ports(
-        self, destination: _Match, ports: Sequence[Mapping[str, Any]] | None
-    ) -> Iterator[tuple[str, str]]:
+    def _ports(self, destination: _Match, ports: Sequence[Port]) -> Iterator[tuple[str, str]]:
         if not ports:
             yield "", ""
             return
-        for each in ports:
-            protocol, port = (each.get("protocol") or "TCP").lower(), each.get("port")
+        for protocol, port, last in ports:
             if isinstance(port, str):
                 members = frozenset(
                     f"{pod.ip},{protocol}:{pod.ports[port][1]}"
@@ -210,38 +192,29 @@ class _Compiler:
             elif port is None:
                 yield f"-p {protocol}", ""
             else:
-                last = f":{each['endPort']}" if each.get("endPort") else ""
-                yield f"-p {protocol}", f"-m {protocol} --dport {port}{last}"
+                numbers = f"{port}:{last}" if last else port
+                yield f"-p {protocol}", f"-m {protocol} --dport {numbers}"
 
-    def _peers(self, peers: Sequence[Mapping[str, Any]] | None, namespace: str) -> Iterator[_Match]:
-        if not peers:
-            yield _Match("", "anywhere", self._pods)
-            return
+    def _peers(self, peers: Sequence[Block | Pods | None], namespace: str) -> Iterator[_Match]:
         for peer in peers:
-            block = peer.get("ipBlock")
-            if block is not None:
-                # A block matches only packets of its own IP version.
-                if (6 if ":" in block["cidr"] else 4) == self._layout.version:
-                    yield self._block(block)
-                continue
-            spaces = peer.get("namespaceSelector")
-            wanted = from_label_selector(spaces)
-            names = {namespace}
-            if wanted is not None:
-                names = {
-                    name for name, labels in self._namespaces.items() if wanted.matches(labels)
-                }
-            selector = from_label_selector(peer.get("podSelector") or {})
-            pods = [
-                pod
-                for pod in self._pods
-                if pod.namespace in names and selector is not None and selector.matches(pod.labels)
-            ]
-            where = namespace if spaces is None else f"selector: {_text(spaces)}"
-            yield self._pod_match(pods, where, peer.get("podSelector") or {}, "all")
+            if peer is None:
+                yield _Match("", "anywhere", self._pods)
+            elif not isinstance(peer, Block):
+                yield self._selected(peer, namespace)
+            elif peer.version == self._layout.version:
+                yield self._block(peer)
 
-    def _block(self, block: Mapping[str, Any]) -> _Match:
-        cidr, excepted = block["cidr"], sorted(block.get("except") or ())
+    def _selected(self, peer: Pods, namespace: str) -> _Match:
+        names, where = {namespace}, namespace
+        if (spaces := peer.namespaces) is not None:
+            names = {name for name, each in self._namespaces.items() if spaces.parsed.matches(each)}
+            where = f"selector: {_text(spaces.written)}"
+        matches = peer.labels.parsed.matches
+        pods = [pod for pod in self._pods if pod.namespace in names and matches(pod.labels)]
+        return self._pod_match(pods, where, peer.labels, "all")
+
+    def _block(self, block: Block) -> _Match:
+        cidr, excepted = block
         words, comment = f"{{1}} {cidr}", f"cidr: {cidr}"
         if excepted:
             comment += f" except [{','.join(excepted)}]"
@@ -250,9 +223,9 @@ class _Compiler:
         return _Match(words, comment)
 
     def _pod_match(
-        self, pods: Sequence[Pod], namespaces: str, selector: Mapping[str, Any], which: str
+        self, pods: Sequence[Pod], namespaces: str, selector: Labels, which: str
     ) -> _Match:
-        comment = f"pods: namespace: {namespaces}, selector: {_text(selector)}"
+        comment = f"pods: namespace: {namespaces}, selector: {_text(selector.written)}"
         name = self._set("hash:ip", frozenset(pod.ip for pod in pods), f"{which} {comment}")
         return _Match(f"-m set --match-set {name} {{0}}", comment, pods)
 
@@ -284,9 +257,7 @@ def compile_policies(
     ``pods`` have addresses of the layout's IP version.
     """
     compiler = _Compiler(layout, pods, namespaces)
-    for policy in sorted(
-        policies, key=lambda each: (each["metadata"]["namespace"], each["metadata"]["name"])
-    ):
+    for policy in sorted(map(Policy, policies), key=lambda each: (each.namespace, each.name)):
         compiler.add(policy)
     lines = "".join(f"{line}\n" for line in compiler.lines)
     return Rules(compiler.sets, f"{_fixed_chains(layout)}{lines}COMMIT\n")

@@ -27,8 +27,6 @@ from podwire.emulator.diagnosis.core.explainers.service_failures import explain 
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain_other_family
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
-from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
-from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
 from podwire.emulator.diagnosis.core.reach import obstacles, survey
@@ -95,8 +93,6 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_services,
     check_gateways,
     check_policies,
-    check_addon_policies,
-    check_blocks,
     check_unapplied,
     check_kernels,
 )

@@ -8,22 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow, distance
+from podwire.agents.networkpolicy.core.model import Pods, Policy
+from podwire.agents.networkpolicy.core.rulings import DNS_PORT, ruling_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
-from podwire.emulator.diagnosis.core.objects import (
-    endpoints_of,
-    label,
-    listed,
-    patch,
-)
+from podwire.emulator.diagnosis.core.objects import endpoints_of, label, listed, patch
 from podwire.emulator.diagnosis.core.path import rule_text
-from podwire.emulator.diagnosis.core.policies.remedies import admit
-from podwire.emulator.diagnosis.core.policies.rules import (
-    DNS_PORT,
-    allows_pods,
-    is_cluster_dns,
-    policies_of,
-    ruling_of,
-)
+from podwire.emulator.diagnosis.core.policies.remedies import admit, is_cluster_dns
+from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.ingresses import backend_at, is_controller
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
@@ -34,7 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.networkpolicy.core.flows import Direction, Ruling
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
 
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 
@@ -48,10 +39,22 @@ def end_at(ip: str, port: int, evidence: Evidence) -> End:
     return End(label(pod), ip, port, pod, dig(namespace, "metadata", "labels") or {})
 
 
+def _by_label(evidence: Evidence) -> Entries:
+    for each in evidence.all("NetworkPolicy"):
+        keys = narrowest_keys("Pod", namespace_of(each), dict(Policy(each).pods.written), evidence)
+        yield from ((key, each) for key in keys)
+
+
+def policies_of(end: End, direction: str, evidence: Evidence) -> list[Policy]:
+    """Return the policies that isolate a pod in a direction."""
+    keys = keys_of("Pod", end.namespace, dict(end.labels))
+    found = (Policy(each) for key in keys for each in evidence.find(_by_label, key))
+    return [e for e in found if direction in e.directions and e.selects(end.namespace, end.labels)]
+
+
 def rulings(flow: Flow, evidence: Evidence) -> list[Ruling]:
     """Return the decisions of the policies that select a flow's pod, in the order of evaluation."""
-    own = policies_of(dict(flow.own.pod), flow.direction, evidence) if flow.own.pod else []
-    found = [ruling_of(each, flow) for each in own]
+    found = [ruling_of(each, flow) for each in policies_of(flow.own, flow.direction, evidence)]
     if evidence.network:
         found += networks.find(evidence.network).policy_rulings(flow, evidence.objects)
     return sorted(found, key=lambda each: (each.rank, each.name))
@@ -63,21 +66,19 @@ def is_allowed(flow: Flow, evidence: Evidence) -> bool:
     return not found or next((each.action for each in found if each.action), "") == "allow"
 
 
+def _denied(exchange: Exchange, evidence: Evidence) -> Flow | None:
+    """Return a dropped packet, unless the policies allow it and the kernel's rules are outdated."""
+    flow = dropped_flow(exchange, evidence)
+    return None if flow is None or is_allowed(flow, evidence) else flow
+
+
 def explain_drop(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain the first packet of an attempt that policies dropped."""
-    for exchange in attempt.exchanges:
-        if exchange.purpose == "lookup" or exchange.result == "ok":
-            continue
-        flow = dropped_flow(exchange, evidence)
-        # If the policies allow it, the kernel's rules are out of date, which is not their fault.
-        if flow is not None and not is_allowed(flow, evidence):
-            found = _translation(attempt, exchange, flow, evidence)
-            return found or why_denied(
-                flow,
-                evidence,
-                _service(exchange, flow, evidence),
-                _queries(attempt, exchange, flow, evidence),
-            )
+    for each in attempt.exchanges:
+        if each.purpose != "lookup" and each.result != "ok" and (flow := _denied(each, evidence)):
+            service, also = _service(each, flow, evidence), _queries(attempt, each, flow, evidence)
+            found = _translation(attempt, each, flow, evidence)
+            return found or why_denied(flow, evidence, service, also)
     return None
 
 
@@ -95,8 +96,7 @@ def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
     """Whether policies dropped each failed packet as their authors can have meant it."""
 
     def is_forbidden(exchange: Exchange) -> bool:
-        flow = dropped_flow(exchange, evidence)
-        if flow is None or is_allowed(flow, evidence) or _need(flow, evidence):
+        if (flow := _denied(exchange, evidence)) is None or _need(flow, evidence):
             return False
         return _translation(attempt, exchange, flow, evidence) is None
 
@@ -111,7 +111,9 @@ def _need(flow: Flow, evidence: Evidence) -> str:
         if flow.direction == "ingress":
             return "All pods need cluster DNS"
         uses_it = source.pod["spec"].get("dnsPolicy", "ClusterFirst").startswith("ClusterFirst")
-        if uses_it and any(map(allows_pods, policies_of(dict(source.pod), "egress", evidence))):
+        rules = (r for e in policies_of(source, "egress", evidence) for r in e.rules("egress"))
+        peers = (peer for rule in rules for peer in rule.peers if isinstance(peer, Pods))
+        if uses_it and any(peer.has_pod_selector for peer in peers):
             return f"Pod {source.name} needs DNS to find the pods to which it may connect"
     is_proxy = is_controller(dict(source.pod or {}))
     if is_proxy and (service := backend_at(end.ip, end.port, evidence)):
@@ -158,7 +160,6 @@ def why_denied(
     The remedy admits the flow to all pods of its ``service``, and the flows of ``also``.
     """
     found = rulings(flow, evidence)
-    own, peer, word = flow.own.name, flow.peer.name, flow.preposition
     is_dns = flow.destination.port == DNS_PORT
     what = "DNS queries" if is_dns else flow.port_text
     traffic = f"{what} from {flow.source.name} to {flow.destination.name}"
@@ -168,25 +169,22 @@ def why_denied(
             cause += f", before {later}, which allows it, is evaluated"
         remedy = f"If that is not intended, allow it in an earlier rule; see: {denial.show_command}"
         return _finding(FindingKind.POLICY_DENY, denial, cause, remedy)
-    closest = _closest(found)
-    others = [each.name for each in found if each is not closest]
-    rest = f" (no rule of {listed(others)} matches either)" if others else ""
-    remedy = _remedy([flow, *also], closest, service, evidence)
+    closest = min(found, key=lambda each: (not each.misses, distance(each.misses)))
+    kind, own = FindingKind.POLICY_ISOLATION, flow.own.name
+    does = f"isolates {own} and allows no {flow.direction}"
+    if misses := closest.misses:
+        kind, word = FindingKind.POLICY_MISMATCH, "to" if flow.direction == "ingress" else "from"
+        wanted = " ".join(dict.fromkeys(each.wanted for each in misses))
+        does = f"allows {flow.direction} {word} {own} only {wanted}; "
+        does += " and ".join(each.found for each in misses)
+        if others := [each.name for each in found if each is not closest]:
+            does += f" (no rule of {listed(others)} matches either)"
     if is_dns:
-        cause = (
-            f"{closest} drops the DNS queries of {flow.source.name}: it isolates {own}, and no "
-            f"{flow.direction} rule allows {flow.port_text} {word} {peer}"
-        )
-        if closest.misses and distance(closest.misses) < 2:
-            cause = f"{closest} drops the DNS queries of {flow.source.name}: it {_only(closest)}"
-        return _finding(FindingKind.POLICY_DNS, closest, cause, remedy)
-    if not closest.misses:
-        cause = f"{closest} isolates {own} and allows no {flow.direction}"
-        isolation = _finding(FindingKind.POLICY_ISOLATION, closest, cause, remedy)
-        return causing(isolation, f"{traffic} is dropped")
-    owner = f"ingress to {own}" if flow.direction == "ingress" else f"egress from {own}"
-    cause = f"{closest} {_only(closest, f' {owner}')}{rest}"
-    return _finding(FindingKind.POLICY_MISMATCH, closest, cause, remedy)
+        kind = FindingKind.POLICY_DNS
+        does = f"drops the DNS queries of {flow.source.name} to {flow.port_text}: it {does}"
+    remedy = _remedy([flow, *also], closest, service, evidence)
+    finding = _finding(kind, closest, f"{closest} {does}", remedy)
+    return finding if misses or is_dns else causing(finding, f"{traffic} is dropped")
 
 
 def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
@@ -195,15 +193,6 @@ def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence
     if command := admit(flows, closest, service, evidence):
         return f"{lead} admit only this traffic: {command}"
     return f"{lead} add a rule for only this client and port; see: {closest.show_command}"
-
-
-def _closest(found: list[Ruling]) -> Ruling:
-    return min(found, key=lambda each: (not each.misses, distance(each.misses)))
-
-
-def _only(ruling: Ruling, what: str = "") -> str:
-    wanted = " ".join(dict.fromkeys(each.wanted for each in ruling.misses))
-    return f"allows{what} only {wanted}; {' and '.join(each.found for each in ruling.misses)}"
 
 
 def _finding(kind: FindingKind, ruling: Ruling, cause: str, remedy: str) -> Finding:

@@ -1,22 +1,27 @@
-"""Finds policies that have no effect: they select no pod, or the network does not enforce them."""
+"""Finds policies that are not enforced, select no pod, or forget one IP version."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.agents.networkpolicy.core.flows import Flow
+from podwire.agents.networkpolicy.core.flows import End, Flow
+from podwire.agents.networkpolicy.core.model import Block, Policy
+from podwire.agents.networkpolicy.core.rulings import relevant_labels, ruling_of
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
-from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
-from podwire.emulator.diagnosis.core.policies import rules
-from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed
+from podwire.emulator.diagnosis.core.objects import label, listed, show, similar, subject
+from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed, policies_of
 from podwire.emulator.diagnosis.core.selectors import (
     WITH_PODS,
     candidates,
+    is_typo,
     pod_labels,
     selected,
 )
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.labels import format_label_selector
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -25,19 +30,64 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 
+def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
+    """Yield one finding for each kind of an add-on such as Cilium that has unenforced objects."""
+    for qualified, policies in evidence.objects.items():
+        kind, _, group = qualified.partition(".")
+        if policies and is_unenforced_policy(group, kind, evidence.network_groups):
+            verb = "has" if len(policies) == 1 else "have"
+            cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
+            remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
+            about = subject(qualified, policies[0])
+            cause += f": {NOT_ENFORCED}."
+            yield Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
+
+
 def check_policies(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the policies that have no effect."""
+    """Yield the policies that do not have their intended effect."""
+    yield from check_addon_policies(evidence)
     policies = evidence.all("NetworkPolicy")
     if policies and _is_unenforced(evidence):
         verb = "has" if len(policies) == 1 else "have"
         yield _unenforced(policies, f"{verb} no effect, because", evidence)
         return
-    for policy in policies:
+    for obj, policy in zip(policies, map(Policy, policies), strict=True):
         if _selects_nothing(policy, evidence):
-            terms = rules.unmet(policy["spec"]["podSelector"], {})
-            pods = candidates(namespace_of(policy), (v for e in terms for v in e.values), evidence)
+            values = (value for term in policy.pods.unmet({}) for value in term.values)
+            pods = candidates(policy.namespace, values, evidence)
             near = [each for each in pods if _is_near_miss(policy, each)]
-            yield replace(_selects_no_pod(policy, near), is_note=not near)
+            yield replace(_selects_no_pod(obj, near), is_note=not near)
+        elif len(evidence.versions) > 1:
+            yield from _for_one_version(obj, policy, evidence)
+
+
+def _for_one_version(obj: Object, policy: Policy, evidence: Evidence) -> Iterator[Finding]:
+    """Yield a finding if a policy allows the other version's addresses, but none of this one's."""
+    version, other = (6, 4) if evidence.version == 6 else (4, 6)
+    for direction in policy.directions:
+        peers = (peer for rule in policy.rules(direction) for peer in rule.peers)
+        if not any(isinstance(e, Block) and e.cidr == DEFAULT_ROUTES[other] for e in peers):
+            continue
+        pods = selected("Pod", policy.namespace, dict(policy.pods.written), evidence)
+        if not all(_has_block(End("", "", pod=each), direction, evidence) for each in pods):
+            word = "from" if direction == "ingress" else "to"
+            cause = (
+                f"NetworkPolicy {label(obj)} allows {direction} {word} {DEFAULT_ROUTES[other]} but "
+                f"has no IPv{version} ipBlock, and an IPv{other} ipBlock matches no IPv{version} "
+                "address."
+            )
+            remedy = f"If that is not intended, add one for {DEFAULT_ROUTES[version]}"
+            yield _about(FindingKind.POLICY_FAMILY, obj, cause, remedy)
+
+
+def _has_block(pod: End, direction: str, evidence: Evidence) -> bool:
+    """Whether a pod's policies allow a range of this IP version, or all traffic."""
+    rules = (rule for e in policies_of(pod, direction, evidence) for rule in e.rules(direction))
+    return any(
+        peer.version == evidence.version if isinstance(peer, Block) else not (peer or rule.ports)
+        for rule in rules
+        for peer in rule.peers
+    )
 
 
 def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -45,23 +95,22 @@ def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if any(each.failed for each in attempt.exchanges):
         return None
     for flow in _flows(attempt, evidence):
-        pod = dict(flow.own.pod or {})
-        selecting = rules.policies_of(pod, flow.direction, evidence)
-        if selecting and _is_unenforced(evidence) and not is_allowed(flow, evidence):
+        names = {each.name for each in policies_of(flow.own, flow.direction, evidence)}
+        own = [e for e in evidence.all("NetworkPolicy") if namespace_of(e) == flow.own.namespace]
+        if names and _is_unenforced(evidence) and not is_allowed(flow, evidence):
             traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
+            selecting = [each for each in own if name_of(each) in names]
             return _unenforced(selecting, f"would drop {traffic}, but", evidence)
-        if selecting:
-            continue  # policies only add permissions, so one more would block nothing
-        for policy in evidence.all("NetworkPolicy"):
-            denies_all = not items(policy, "spec", flow.direction)
+        # Policies only add permissions, so one more would block nothing.
+        for obj in () if names else own:
+            policy, pod = Policy(obj), dict(flow.own.pod or {})
             if (
-                namespace_of(policy) == flow.own.namespace
-                and flow.direction in rules.directions(policy)
-                and (denies_all or _is_near_miss(policy, pod))
-                and rules.ruling_of(policy, flow).action != "allow"
+                flow.direction in policy.directions
+                and (not policy.rules(flow.direction) or _is_near_miss(policy, pod))
+                and ruling_of(policy, flow).action != "allow"
                 and _selects_nothing(policy, evidence)
             ):
-                return _selects_no_pod(policy, [pod])
+                return _selects_no_pod(obj, [pod])
     return None
 
 
@@ -99,29 +148,34 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
     return Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
 
 
-def _selects_nothing(policy: Object, evidence: Evidence) -> bool:
+def _selects_nothing(policy: Policy, evidence: Evidence) -> bool:
     """Whether a policy selects neither a pod nor those that a workload would create."""
-    selector = policy["spec"].get("podSelector") or {}
-    found = (selected(kind, namespace_of(policy), selector, evidence) for kind in WITH_PODS)
-    return bool(rules.selector_text(selector)) and not any(map(any, found))
+    found = (selected(e, policy.namespace, dict(policy.pods.written), evidence) for e in WITH_PODS)
+    return bool(policy.pods.parsed.requirements) and not any(map(any, found))
 
 
-def _is_near_miss(policy: Object, pod: Object) -> bool:
-    labels = pod_labels(pod)
-    return rules.is_misspelled(rules.unmet(policy["spec"]["podSelector"], labels), labels)
-
-
-def _selects_no_pod(policy: Object, near: Sequence[Object]) -> Finding:
-    selector = policy["spec"]["podSelector"]
-    cause = f"NetworkPolicy {label(policy)} selects no pod"
-    so = f"it has no effect: its podSelector is {rules.selector_text(selector)}"
-    if near:
-        labels = pod_labels(near[0])
-        has = rules.relevant_labels(rules.unmet(selector, labels), labels)
-        so += f", and {name_of(near[0])} has {has}"
-    remedy = (
-        f"Correct its podSelector if it is for running pods; see: {show(policy, 'networkpolicy')}"
+def _is_near_miss(policy: Policy, pod: Object) -> bool:
+    """Whether each unmet term differs from one of a pod's labels by a slip in its key or value."""
+    return all(
+        term.operator == "in"
+        and any(
+            is_typo(value, each) if key == term.key else value == each and similar(key, [term.key])
+            for key, value in pod_labels(pod).items()
+            for each in term.values
+        )
+        for term in policy.pods.unmet(pod_labels(pod))
     )
-    about = subject("NetworkPolicy", policy)
-    found = Finding(FindingKind.POLICY_SELECTS_NO_POD, Depth.SERVICE, cause, remedy, about)
-    return causing(found, so)
+
+
+def _selects_no_pod(obj: Object, near: Sequence[Object]) -> Finding:
+    selector, cause = Policy(obj).pods, f"NetworkPolicy {label(obj)} selects no pod"
+    so = f"it has no effect: its podSelector is {format_label_selector(selector.written)}"
+    if near:
+        so += f", and {name_of(near[0])} has {relevant_labels(selector, pod_labels(near[0]))}"
+    remedy = "Correct its podSelector if it is for running pods"
+    return causing(_about(FindingKind.POLICY_SELECTS_NO_POD, obj, cause, remedy), so)
+
+
+def _about(kind: FindingKind, policy: Object, cause: str, advice: str) -> Finding:
+    remedy = f"{advice}; see: {show(policy, 'networkpolicy')}"
+    return Finding(kind, Depth.SERVICE, cause, remedy, subject("NetworkPolicy", policy))

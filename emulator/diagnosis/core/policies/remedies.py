@@ -6,10 +6,11 @@ import json
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.networkpolicy.core.model import Policy
+from podwire.agents.networkpolicy.core.rulings import DNS_PORT
 from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.families import host_prefix
 from podwire.emulator.diagnosis.core.objects import patch
-from podwire.emulator.diagnosis.core.policies.rules import DNS_PORT, is_cluster_dns, selects
 from podwire.emulator.diagnosis.core.selectors import pod_labels, selected
 from podwire.emulator.diagnosis.core.services.addresses import node_at
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -23,6 +24,11 @@ if TYPE_CHECKING:
 # These labels change with each rollout.
 _GENERATED: Final = ("pod-template-hash", "controller-revision-hash", "pod-template-generation")
 _MAX_NAME_CHARACTERS: Final = 200
+
+
+def is_cluster_dns(end: End) -> bool:
+    """Whether a flow's end is a pod of cluster DNS."""
+    return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")
 
 
 def _stable_labels(pod: Object) -> Object:
@@ -83,8 +89,8 @@ def _with_rules(
     new = {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
     policy = evidence.get(closest.kind, closest.name, closest.namespace)
     selector = dig(policy, "spec", "podSelector")
-    pods = selected("Pod", namespace, selector, evidence)
-    if not (policy and selector and all(selects(new, each) for each in pods)):
+    pods = map(pod_labels, selected("Pod", namespace, selector, evidence))
+    if not (policy and selector and all(Policy(new).selects(namespace, each) for each in pods)):
         new = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", **new}
         return f"{Command('echo', (json.dumps(new, separators=(',', ':')),))} | kubectl create -f -"
     if not items(policy, "spec", direction):
