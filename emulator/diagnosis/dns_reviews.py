@@ -5,21 +5,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from podwire.agents.controllers.clusterdns.core import COREFILE, NAMESPACE
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
-from podwire.emulator.diagnosis.core.dns import answers
-from podwire.emulator.diagnosis.core.objects import machine_of
+from podwire.emulator.diagnosis.core.dns import clients, server
+from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import key_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
+
+# Each replica is asked about every Service, so their number is bounded.
+MAX_REPLICAS: Final = 8
 
 
 async def dns_reviews(
@@ -39,7 +44,7 @@ async def dns_reviews(
                     if review := await node.review_dns(key_of(pod), request):
                         found[pod["metadata"]["name"]] = review
 
-    await asyncio.gather(*(ask(*each) for each in answers.requests(evidence, attempt)))
+    await asyncio.gather(*(ask(*each) for each in _requests(evidence, attempt)))
     return dict(sorted(found.items()))
 
 
@@ -50,4 +55,56 @@ async def with_dns_reviews(
     if attempt.lookup is None or attempt.lookup.source != "dns":
         return attempt
     reviews = await dns_reviews(evidence, status, transport, attempt)
-    return answers.attributed(replace(attempt, dns_reviews=reviews), attempt.lookup, evidence)
+    return _attributed(replace(attempt, dns_reviews=reviews), attempt.lookup, evidence)
+
+
+def _requests(evidence: Evidence, attempt: Attempt | None) -> list[tuple[Object, DnsRequest]]:
+    """Return the pods of cluster DNS, each with what it is asked."""
+    if (service := server.dns_service(evidence)) is None:
+        return []
+    name, resolvers = "", clients.distinct_resolvers(evidence)
+    if attempt and attempt.lookup:
+        pod = evidence.get("Pod", attempt.client.pod, attempt.client.namespace)
+        name, resolvers = attempt.lookup.name, [*filter(None, [clients.resolver_of(pod, evidence)])]
+    origin = evidence.origin or evidence
+    request: DnsRequest = {
+        "name": name,
+        "resolvers": [each for each in resolvers if clients.asks(each, service)],
+        "services": [_with_only(each, "spec") for each in origin.all("Service")],
+        "slices": [_with_only(each, "endpoints") for each in origin.all("EndpointSlice")],
+        "config_map": None,
+        "standard": COREFILE,
+    }
+    pods = [p for p in selected_pods(service, evidence) if "deletionTimestamp" not in p["metadata"]]
+    return [(p, {**request, "config_map": _config_map(p, evidence)}) for p in pods[:MAX_REPLICAS]]
+
+
+def _with_only(obj: Object, field: str) -> Object:
+    metadata = {key: obj["metadata"].get(key) for key in ("name", "namespace", "labels")}
+    return {"metadata": metadata, field: obj.get(field)}
+
+
+def _config_map(pod: Object, evidence: Evidence) -> Object | None:
+    names = (dig(each, "configMap", "name") for each in items(pod, "spec", "volumes"))
+    found = (evidence.get("ConfigMap", name, NAMESPACE) for name in names if name)
+    return next((each for each in found if dig(each, "data", "Corefile") is not None), None)
+
+
+def _attributed(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Attempt:
+    """Add the replica and the plugin that answered to the lookup of an attempt."""
+    pods = evidence.of_version(evidence.versions[0]).pods_by_address
+    queries = (each for each in attempt.exchanges if each.purpose == "lookup" and not each.failed)
+    reached = [name_of(pods[each.endpoint]) for each in queries if each.endpoint in pods]
+    is_answered = lookup.error not in ("timeout", "unreachable")
+    # The resolver's own queries may have reached another replica than the traced one.
+    for name in (*reached, *attempt.dns_reviews) if reached or is_answered else ():
+        answer = dig(attempt.dns_reviews.get(name), "answer")
+        if answer and (
+            answer["upstream"]
+            or (lookup.error and answer["error"])
+            or {*lookup.addresses} & {*answer["addresses"]}
+        ):
+            question = answer["question"] if lookup.error else lookup.question
+            by = answer["answered_by"]
+            return replace(attempt, lookup=replace(lookup, question=question, replica=name, by=by))
+    return attempt

@@ -71,36 +71,43 @@ def _with_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
     return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
 
 
+def _with_source(
+    kind: FindingKind, pod: Object, has: str, evidence: Evidence, options: Object | None = None
+) -> Finding:
+    """Name the setting that gave a pod its resolver; ``options`` would correct its dnsConfig."""
+    resolver, cause = resolver_of(pod, evidence), f"Pod {label(pod)} {has}"
+    if resolver and resolver["resolv_conf"] != resolver["original"]:
+        lines = resolver["original"].splitlines()
+        script = "; ".join(shlex.join(("echo", *each.split())) for each in lines)
+        command = kubectl("exec", pod, "", "--", "sh", "-c", f"({script}) > /etc/resolv.conf")
+        cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
+        return _about(kind, pod, cause, f"Restore the file: {command}")
+    variables = {each["name"] for each in items(pod["spec"]["containers"][0], "env")}
+    if kind == FindingKind.DNS_SEARCH and (found := variables & {"LOCALDOMAIN", "RES_OPTIONS"}):
+        source, remedy = listed(sorted(found)), "Remove that from its environment"
+    elif options is not None:
+        change = _with_spec(pod, {"dnsConfig": {"options": [*options.values()]}}, evidence)
+        source, remedy = "dnsConfig", f"Recreate the pod with other options: {change}"
+    else:
+        source, remedy = "dnsPolicy None and dnsConfig", _with_cluster_dns(pod, evidence)
+    return _about(kind, pod, f"{cause} (set by its {source})", remedy)
+
+
 def _with_cluster_dns(pod: Object, evidence: Evidence) -> str:
     policy = "ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst"
     command = _with_spec(pod, {"dnsPolicy": policy}, evidence)
-    return f"the pod with dnsPolicy {policy}: {command}"
-
-
-def _edit(kind: FindingKind, pod: Object, cause: str, evidence: Evidence) -> Finding | None:
-    """Return a finding if a pod's resolv.conf is not the one that the kubelet wrote."""
-    resolver = resolver_of(pod, evidence)
-    if resolver is None or resolver["resolv_conf"] == resolver["original"]:
-        return None
-    lines = resolver["original"].splitlines()
-    script = "; ".join(shlex.join(("echo", *each.split())) for each in lines)
-    command = kubectl("exec", pod, "", "--", "sh", "-c", f"({script}) > /etc/resolv.conf")
-    cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
-    return _about(kind, pod, cause, f"Restore the file: {command}")
+    return f"Recreate the pod with dnsPolicy {policy}: {command}"
 
 
 def asks_node(pod: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod uses its node's resolver instead of cluster DNS."""
     policy = _policy_of(pod)
-    if policy == "Default":
-        why = "dnsPolicy Default"
-    elif policy == "ClusterFirst" and pod["spec"].get("hostNetwork"):
-        why = "hostNetwork with dnsPolicy ClusterFirst"
-    else:
+    is_on_host = policy == "ClusterFirst" and pod["spec"].get("hostNetwork")
+    if policy != "Default" and not is_on_host:
         return None
+    cause = f"Pod {label(pod)} has {'hostNetwork with ' if is_on_host else ''}dnsPolicy {policy}"
     so = "it asks the node's resolver instead of cluster DNS, and that knows no Services"
-    remedy = f"Recreate {_with_cluster_dns(pod, evidence)}"
-    return causing(_about(FindingKind.DNS_POLICY, pod, f"Pod {label(pod)} has {why}", remedy), so)
+    return causing(_about(FindingKind.DNS_POLICY, pod, cause, _with_cluster_dns(pod, evidence)), so)
 
 
 def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Finding | None:
@@ -108,56 +115,40 @@ def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Fin
     address = dig(server.dns_service(evidence), "spec", "clusterIP")
     if asks_node(pod, evidence) or address in servers[:1]:
         return None
-    asked = f"the name server {servers[0]}" if servers else "no name server"
-    cause = f"Pod {label(pod)} asks {asked}, but cluster DNS is at {address}"
-    if address and (found := _edit(FindingKind.DNS_SERVER, pod, cause, evidence)):
-        return found
-    if _policy_of(pod) != "None":
+    resolver = resolver_of(pod, evidence)
+    is_edited = address and resolver and resolver["resolv_conf"] != resolver["original"]
+    if _policy_of(pod) != "None" and not is_edited:
         is_gone = servers and server.service_at(servers[0], evidence) is None
         return server.misplaced_service(evidence, servers[0]) if is_gone else None
-    cause += "; it has dnsPolicy None, and these nameservers in its dnsConfig"
-    remedy = f"Recreate {_with_cluster_dns(pod, evidence)}"
-    return _about(FindingKind.DNS_SERVER, pod, cause, remedy) if address else None
+    asked = f"the name server {servers[0]}" if servers else "no name server"
+    has = f"asks {asked}, but cluster DNS is at {address}"
+    return _with_source(FindingKind.DNS_SERVER, pod, has, evidence) if address else None
 
 
 def wrong_search(pod: Object, name: str, full_name: str, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod's resolver does not expand a name to a Service's full name."""
-    resolver, name = resolver_of(pod, evidence), name.lower()
-    if resolver is None:
+    if (resolver := resolver_of(pod, evidence)) is None:
         return None
-    config, use = parse_resolv_conf(resolver["resolv_conf"]), f"Use the name {full_name}"
-    suffix, own = full_name.removeprefix(f"{name.rstrip('.')}."), dig(pod, "spec", "dnsConfig")
-    options = {each["name"]: each for each in items(own, "options")}
-    change: list[Object] | None = None
+    config, name = parse_resolv_conf(resolver["resolv_conf"]), name.lower()
+    suffix = full_name.removeprefix(f"{name}.")
+    own = {each["name"]: each for each in items(pod, "spec", "dnsConfig", "options")}
     if f"{full_name}." in candidates(name, config, resolver["libc"]):
         if not config.no_aaaa or resolver["libc"] == "musl" or 4 in evidence.versions:
             return None
         has = "has the option no-aaaa, so it never asks for IPv6 addresses"
-        change = [each for key, each in options.items() if key != "no-aaaa"]
-    elif name.endswith("."):
-        cause = f"{name} ends with a dot, so the search domains of {label(pod)} do not apply"
-        return _about(FindingKind.DNS_SEARCH, pod, cause, f"{use}, or omit the dot")
+        options: Object | None = {key: each for key, each in own.items() if key != "no-aaaa"}
     elif suffix == full_name:
+        kind = FindingKind.DNS_SEARCH if name.endswith(".") else FindingKind.NAME_DOMAIN
         cause = f"{name} does not exist; the Service's full name is {full_name}"
-        return _about(FindingKind.NAME_DOMAIN, pod, cause, use)
+        cause += ", and search domains do not apply after a final dot" if name.endswith(".") else ""
+        return _about(kind, pod, cause, f"Use the name {full_name}")
     elif suffix in config.search:
         has = f"has ndots:{config.ndots}, so its resolver takes {name} for a full name"
-        change = [*(options | {"ndots": {"name": "ndots", "value": "5"}}).values()]
+        options = own | {"ndots": {"name": "ndots", "value": "5"}}
     else:
         domains = f"only {listed(config.search)}" if config.search else "no domains"
-        has = f"searches {domains}, so it never asks for {full_name}"
-    cause, remedy = f"Pod {label(pod)} {has}", f"Recreate {_with_cluster_dns(pod, evidence)}"
-    if found := _edit(FindingKind.DNS_SEARCH, pod, cause, evidence):
-        return found
-    variables = {each["name"] for each in items(pod["spec"]["containers"][0], "env")}
-    if overrides := sorted(variables & {"LOCALDOMAIN", "RES_OPTIONS"}):
-        source, remedy = listed(overrides), f"{use}, or change its environment"
-    elif change is not None:
-        command = _with_spec(pod, {"dnsConfig": {"options": change}}, evidence)
-        source, remedy = "dnsConfig", f"Recreate the pod with other options: {command}"
-    else:
-        source = "dnsPolicy None and dnsConfig"
-    return _about(FindingKind.DNS_SEARCH, pod, f"{cause} (set by its {source})", remedy)
+        has, options = f"searches {domains}, so it never asks for {full_name}", None
+    return _with_source(FindingKind.DNS_SEARCH, pod, has, evidence, options)
 
 
 def is_foreign(addresses: Iterable[str], service: Object, evidence: Evidence) -> bool:

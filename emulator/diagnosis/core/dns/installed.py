@@ -13,7 +13,7 @@ from podwire.emulator.diagnosis.core.objects import kubectl, label, quoted
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
 
 _POD: Final = "Deployment/spec/template/spec"
@@ -81,15 +81,10 @@ def _at(value: Any, path: list[str]) -> Any:
     return value
 
 
-def _includes(value: Any, wanted: Any) -> bool:
+def _includes(value: Any, wanted: Any, *, is_item: bool = False) -> bool:
     """Whether a value is the wanted one; the API server adds defaults to the items of lists."""
-    if not (isinstance(wanted, list) and isinstance(wanted[0], dict)):
-        return bool(value == wanted)
-    return all(any(_has(each, item) for each in value or ()) for item in wanted)
-
-
-def _has(value: Object, wanted: Object) -> bool:
-    return all(
-        _has(value.get(key) or {}, each) if isinstance(each, dict) else value.get(key) == each
-        for key, each in wanted.items()
-    )
+    if isinstance(wanted, list) and isinstance(wanted[0], dict):
+        return all(any(_includes(e, item, is_item=True) for e in value or ()) for item in wanted)
+    if is_item and isinstance(wanted, dict):
+        return all(_includes(dig(value, key), each, is_item=True) for key, each in wanted.items())
+    return bool(value == wanted)

@@ -87,8 +87,7 @@ class _Case:
         self, attempt: Attempt, lookup: Lookup, evidence: Evidence, explain: Explainer
     ) -> None:
         self._attempt, self._lookup, self._evidence = attempt, lookup, evidence
-        self._explain = explain
-        client = attempt.client
+        self._explain, self._about, client = explain, Subject("Name", lookup.name), attempt.client
         self._pod = evidence.get("Pod", client.pod, client.namespace)
         name = self._name = names.parse_name(lookup.name, client.namespace, evidence)
         self._service = evidence.get("Service", name.service, name.namespace) if name else None
@@ -143,22 +142,16 @@ class _Case:
     def _is_unanswered(self) -> bool:
         """Whether a query reached the server, which may be waiting for its upstream."""
         steps = self._query.steps if self._query else ()
-        has_arrived = any(each["event"] == "deliver" and not each["outer"] for each in steps)
-        return has_arrived and all(
-            each["direction"] == "request" and each["event"] != "drop" for each in steps
-        )
+        is_one_way = all(e["direction"] == "request" and e["event"] != "drop" for e in steps)
+        return is_one_way and arrival(steps) is not None
 
     def _lost_query(self) -> Finding | None:
         query = self._query
         if query is None or query.result == "ok" or self._is_unanswered():
             return None
         # Unlike other datagrams, a query that is not answered has failed.
-        found = self._explain_as_packet(
-            replace(query, result="timeout") if not query.failed else query
-        )
-        if found is None or found.depth is Depth.UNKNOWN:
-            return None
-        if found.kind in (FindingKind.POLICY_DNS, FindingKind.DNS_DOWN):
+        found = self._explain_as_packet(query if query.failed else replace(query, result="timeout"))
+        if found is None or found.kind in (FindingKind.POLICY_DNS, FindingKind.DNS_DOWN):
             return found
         effect = f"the DNS queries of {self._attempt.client.label} are lost"
         cause = f"{effect[0].upper()}{effect[1:]}: {found.cause}"
@@ -166,26 +159,19 @@ class _Case:
 
     def _explain_as_packet(self, query: Exchange) -> Finding | None:
         target = Destination(query.address, query.address, query.port, query.protocol)
-        packet = replace(query, purpose="connect")
-        return self._explain(Attempt(self._attempt.client, target, None, (packet,)), self._evidence)
+        attempt = Attempt(self._attempt.client, target, None, (replace(query, purpose="connect"),))
+        found = self._explain(attempt, self._evidence)
+        return found if found and found.depth is not Depth.UNKNOWN else None
 
     def unknown(self) -> Finding:
         """Describe a failure whose cause is not known."""
-        lookup = self._lookup
+        lookup, steps = self._lookup, self._query.steps if self._query else ()
         servers = listed(lookup.servers) or "no name server"
         cause = f"The cause is unknown: asking {servers} for {lookup.name} ends with {lookup.error}"
+        if lookup.error in _SILENT and steps:
+            cause += f"; last seen on {steps[-1]['node']}: {quoted(steps[-1]['detail'])}"
         remedy = f"Read the log of CoreDNS: kubectl -n {server.NAMESPACE} logs -l k8s-app=kube-dns"
-        if lookup.error in _SILENT and self._query and self._query.steps:
-            last = self._query.steps[-1]
-            cause = (
-                f"The cause is unknown: the DNS queries of {self._attempt.client.label} get no "
-                f"response; last seen on {last['node']}: {quoted(last['detail'])}"
-            )
-        elif self._service is not None and lookup.error not in _SILENT:
-            cause += f", although Service {label(self._service)} exists"
-            remedy = f"Check the Corefile, and make CoreDNS load it: {server.RESTART}"
-        about = Subject("Name", lookup.name)
-        return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
+        return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, self._about)
 
     def wrong_address(self, has_failed: bool) -> Finding | None:
         """Return a finding if the pod's own settings lead the name away from its Service."""
@@ -221,9 +207,8 @@ class _Case:
         found = found or self._lost_query()
         if found is None and query and (query.round_trip_s or 0.0) >= SLOW_S:
             found = self._explain_as_packet(query)
-        if found is None or found.depth is Depth.UNKNOWN:
+        if found is None:
             cause = f"{took}: DNS queries or their responses are lost or late"
             remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
-            about = Subject("Name", lookup.name)
-            return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, about)
+            return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, self._about)
         return replace(found, cause=f"{took}. {found.cause}")

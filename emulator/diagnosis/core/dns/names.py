@@ -72,41 +72,28 @@ def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | N
     return None
 
 
-def _about_name(kind: FindingKind, name: ServiceName, cause: str, remedy: str) -> Finding:
-    about = Subject("Service", name.service, name.namespace)
-    return Finding(kind, Depth.SERVICE, cause, remedy, about)
-
-
 def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
-    """Say which Service was probably meant by the name of one that does not exist."""
-    wanted = name.service
-    absent = f"There is no Service {wanted} in namespace {name.namespace}"
-    if spaces := [*map(namespace_of, services_named(wanted, evidence))]:
-        space = similar(name.namespace, spaces) or spaces[0]
-        cause = f"{absent}; {wanted} is in namespace {listed(spaces)}"
-        remedy = f"Use the name {wanted}.{space}"
-        return _about_name(FindingKind.NAME_NAMESPACE, name, cause, remedy)
-    if near := similar_service(wanted, name.namespace, evidence):
-        return _about_name(
-            FindingKind.NAME_MISSPELLED,
-            name,
-            f"{absent}; there is {near}",
-            f"Use the name {near}" + ("" if name.namespace == "default" else f".{name.namespace}"),
-        )
-    for kind in ("Deployment", "Pod"):
-        if (found := evidence.get(kind, wanted, name.namespace)) is not None:
-            cause = f"{absent}; {wanted} is a {kind}, which has no DNS name without a Service"
-            remedy = f"Create a Service: {kubectl('expose', found, kind.lower(), '--port=PORT')}"
-            return _about_name(FindingKind.NAME_NOT_A_SERVICE, name, cause, remedy)
-    near = similar_service(wanted, ANY_NAMESPACE, evidence)
-    if (space := next(map(namespace_of, services_named(near, evidence)), "")) not in (
-        "",
-        server.NAMESPACE,
-    ):
-        cause = f"{absent}; there is {near} in namespace {space}"
-        return _about_name(FindingKind.NAME_MISSPELLED, name, cause, f"Use the name {near}.{space}")
+    """Name what was probably meant by the name of a Service that does not exist."""
+    wanted, own = name.service, name.namespace
+    kind, hint = FindingKind.NAME_UNKNOWN, ""
     remedy = "Create it, or use a name from: kubectl get services -A"
-    return _about_name(FindingKind.NAME_UNKNOWN, name, absent, remedy)
+    kinds = [each for each in ("Deployment", "Pod") if evidence.get(each, wanted, own)]
+    near = similar_service(wanted, own, evidence)
+    far = "" if near or kinds else similar_service(wanted, ANY_NAMESPACE, evidence)
+    others = {*map(namespace_of, services_named(far, evidence))} - {server.NAMESPACE}
+    if spaces := [*map(namespace_of, services_named(wanted, evidence))]:
+        kind, hint = FindingKind.NAME_NAMESPACE, f"; {wanted} is in namespace {listed(spaces)}"
+        remedy = f"Use the name {wanted}.{similar(own, spaces) or spaces[0]}"
+    elif near or others:
+        kind, space = FindingKind.NAME_MISSPELLED, min(others, default=own)
+        hint = f"; there is {near or far}" + (f" in namespace {space}" if far else "")
+        remedy = f"Use the name {near or far}.{space}"
+    elif kinds and (obj := evidence.get(kinds[0], wanted, own)):
+        kind = FindingKind.NAME_NOT_A_SERVICE
+        hint = f"; {wanted} is a {kinds[0]}, which has no DNS name without a Service"
+        remedy = f"Create a Service: {kubectl('expose', obj, kinds[0].lower(), '--port=PORT')}"
+    cause = f"There is no Service {wanted} in namespace {own}{hint}"
+    return Finding(kind, Depth.SERVICE, cause, remedy, Subject("Service", wanted, own))
 
 
 def why_no_records(
@@ -114,20 +101,20 @@ def why_no_records(
 ) -> Finding | None:
     """Return the reason why an existing Service has no address under a name."""
     if service["spec"].get("type") == "ExternalName":
-        return _broken_alias(service, evidence) or _external_alias(
-            service, lookup, answer, evidence
-        )
+        target = service["spec"]["externalName"]
+        meant = parse_name(target, name.namespace, evidence)
+        behind = meant and evidence.get("Service", meant.service, meant.namespace)
+        outside = why_not_external(replace(lookup, name=target), answer, evidence)
+        found = why_no_endpoints(behind, evidence) if behind else outside
+        edit = f"; or correct its externalName: {show(service, 'service')}"
+        reason = (found.cause, found.remedy + edit) if found else ("it has no address",)
+        return _broken_alias(service, evidence) or _alias(service, *reason)
     if (is_headless(service) or name.host) and (found := why_no_endpoints(service, evidence)):
         why = f"{lookup.name} has no address, as a headless Service's name stands for its endpoints"
         return replace(found, cause=f"{found.cause}. {why}")
-    endpoints = [
-        each for piece in slices_of(service, evidence) for each in items(piece, "endpoints")
-    ]
-    hosts = [
-        each["hostname"]
-        for each in endpoints
-        if "hostname" in each and dig(each, "conditions", "ready") is not False
-    ]
+    ends = (each for piece in slices_of(service, evidence) for each in items(piece, "endpoints"))
+    ready = (each for each in ends if dig(each, "conditions", "ready") is not False)
+    hosts = [each["hostname"] for each in ready if "hostname" in each]
     if name.host and name.host not in hosts:
         cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
         cause += f"; it has {listed(hosts)}" if hosts else ""
@@ -136,9 +123,10 @@ def why_no_records(
     return None
 
 
-def _alias(service: Object, why: str, remedy: str) -> Finding:
+def _alias(service: Object, why: str, remedy: str = "") -> Finding:
     target = service["spec"]["externalName"]
     cause = f"Service {label(service)} is an alias of {target}, which does not resolve: {why}"
+    remedy = remedy or f"Correct its externalName: {show(service, 'service')}"
     return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
 
 
@@ -147,65 +135,27 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     target = service["spec"].get("externalName", "").rstrip(".")
     if target.replace(".", "").isdigit():
         remedy = "For an address, use a Service without a selector, and an EndpointSlice"
-        return _alias(
-            service, "externalName is looked up as a name, not used as an address", remedy
-        )
-    name = parse_name(target, namespace_of(service), evidence)
-    if name is None:
-        return None
-    if evidence.get("Service", name.service, name.namespace) is None:
-        if name.domain != DOMAIN:
-            return None
-        why = as_clause(why_no_service(name, evidence).cause)
-        return _alias(service, why, f"Correct its externalName: {show(service, 'service')}")
-    if not name.domain:
+        return _alias(service, "externalName is looked up as a name, not as an address", remedy)
+    name = parse_name(target, namespace_of(service), evidence) if target else None
+    exists = name and evidence.get("Service", name.service, name.namespace)
+    if name and not exists and name.domain == DOMAIN:
+        return _alias(service, as_clause(why_no_service(name, evidence).cause))
+    if name and exists and not name.domain:
         full = full_name(name.service, name.namespace, name.host)
-        why = "search domains do not apply to an alias"
-        return _alias(
-            service,
-            why,
-            f"Use the full name: {patch(service, 'service', ('spec', 'externalName'), full)}",
-        )
+        remedy = f"Use the full name: {patch(service, 'service', ('spec', 'externalName'), full)}"
+        return _alias(service, "search domains do not apply to an alias", remedy)
     return None
-
-
-def _external_alias(
-    service: Object, lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
-) -> Finding:
-    target = service["spec"]["externalName"]
-    name = parse_name(target, namespace_of(service), evidence)
-    behind = name and evidence.get("Service", name.service, name.namespace)
-    edit = f"its externalName: {show(service, 'service')}"
-    if behind and (found := why_no_endpoints(behind, evidence)):
-        return _alias(service, found.cause, f"{found.remedy}; or correct {edit}")
-    if not behind and (problem := _upstream_problem(lookup, answer, evidence)):
-        return _alias(service, problem[0], f"{problem[1]}; or correct {edit}")
-    remedy = f"Correct {edit}"
-    if name is None:
-        remedy = f"Set 'externalDNS: true' in the cluster file if it is off, or correct {edit}"
-    return _alias(service, "cluster DNS gets no address for it", remedy)
 
 
 def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence) -> Finding:
     """Return the reason why a name outside the cluster does not resolve."""
-    about = Subject("Name", lookup.name)
-    if problem := _upstream_problem(lookup, answer, evidence):
-        cause = f"{lookup.name} is outside the cluster, and {problem[0]}"
-        return Finding(FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION, cause, problem[1], about)
-    cause = f"{lookup.name} is not a Service, and the upstream name server has no address for it"
-    remedy = "Check the name's spelling"
-    return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
-
-
-def _upstream_problem(
-    lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
-) -> tuple[str, str] | None:
-    """Return why no upstream server responds to queries for a name, and the remedy."""
+    kind, depth = FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION
     if answer and not answer["upstream"]:
         why = f"the Corefile forwards no queries for it: {answer['answered_by']} answers"
         remedy = f"Check its plugin 'forward': {server.SHOW_COREFILE}"
     elif lookup.error in ("NXDOMAIN", "NODATA"):
-        return None
+        kind, depth = FindingKind.NAME_UNKNOWN, Depth.SERVICE
+        why, remedy = "the upstream name server has no address for it", "Check the name's spelling"
     elif answer and not server.is_gateway(answer["upstream"], evidence):
         why = f"CoreDNS gets no answer from its upstream server {answer['upstream']}"
         remedy = f"Give {answer['answered_by']} a server that it can reach: {server.SHOW_COREFILE}"
@@ -215,11 +165,10 @@ def _upstream_problem(
     else:
         why = f"the upstream name server does not answer ({lookup.error})"
         remedy = "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream"
-    return why, remedy
+    cause = f"{lookup.name} is not a Service of the cluster, and {why}"
+    return Finding(kind, depth, cause, remedy, Subject("Name", lookup.name))
 
 
 def check_aliases(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the ExternalName Services that cannot resolve."""
-    for service in evidence.all("Service"):
-        if service["spec"].get("externalName") and (found := _broken_alias(service, evidence)):
-            yield found
+    """Return the ExternalName Services that cannot resolve."""
+    return filter(None, (_broken_alias(each, evidence) for each in evidence.all("Service")))

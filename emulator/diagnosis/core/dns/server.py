@@ -124,7 +124,10 @@ def _explained(found: Finding, service: Object, evidence: Evidence) -> Finding:
     """Replace the failure of a DNS pod or its Service with what causes it, if that is known."""
     is_failing = found.subject.kind == "Pod" and found.kind not in TRANSIENT
     known = why_wrong(evidence.dns_reviews, evidence, is_latent=True) if is_failing else None
-    return known or restored(next(_logged_problems(service, evidence), found), evidence)
+    pods = selected_pods(service, evidence)
+    logged = next(filter(None, (_logged(e, evidence) for e in pods if not is_ready(e))), None)
+    so = "" if any(map(is_ready, pods)) else "cluster DNS has no ready pod"
+    return known or restored(causing(logged, so) if logged else found, evidence)
 
 
 def why_wrong(
@@ -144,16 +147,7 @@ def why_wrong(
     return None
 
 
-def _logged_problems(service: Object, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the causes that the logs of unready pods show."""
-    pods = selected_pods(service, evidence)
-    so = "" if any(map(is_ready, pods)) else "cluster DNS has no ready pod"
-    for pod in pods:
-        if not is_ready(pod) and (found := _logged_problem(pod, evidence)):
-            yield causing(found, so)
-
-
-def _logged_problem(pod: Object, evidence: Evidence) -> Finding | None:
+def _logged(pod: Object, evidence: Evidence) -> Finding | None:
     """Read the log of a pod; only that of a real CoreDNS has more than its review."""
     log = evidence.dns_logs.get(name_of(pod), "")
     if errors := [line for line in log.splitlines() if _COREFILE_ERROR.search(line)]:
