@@ -46,12 +46,14 @@ class Traffic(NamedTuple):
     """Packets that all nodes exchange: ``Traffic("BGP", "tcp", 179)``; the protocol may be "udp".
 
     ``carries_pods`` is True if they contain the packets of pods, and False if they spread routes.
+    ``session`` is the protocol of the sessions that need them, unless that is ``purpose`` itself.
     """
 
     purpose: str
     protocol: str
     port: int
     carries_pods: bool = False
+    session: str = ""
 
 
 @dataclass(frozen=True)

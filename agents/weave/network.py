@@ -119,7 +119,7 @@ class Weave(Network):
         from podwire.agents.weave.core.mesh.settings import PORT
 
         frames = Traffic("Weave's frames", "udp", PORT, carries_pods=True)
-        return Traffic("Weave's mesh", "tcp", PORT), frames
+        return Traffic("Weave's mesh", "tcp", PORT, session="mesh"), frames
 
     def warm_up(self) -> None:
         """Import the modules of nodes."""

@@ -41,6 +41,7 @@ class _Need(NamedTuple):
     port: int
     role: str
     peers: Mapping[int, str]
+    session: str = ""
 
 
 # Not keyed by the kernel: compiled classes do not support weak references.
@@ -128,7 +129,7 @@ def _needs(
             affects = "pods" if each.carries_pods else "routes"
             # Only BGP has sessions for each IP version.
             ends = peers if each.port == _BGP_PORT else nodes
-            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends)
+            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends, each.session)
     used = {
         route.dev
         for route in kernel.root.routes("main", version)
@@ -234,6 +235,7 @@ class _Check:
             return
         self.found[key] = {
             "purpose": need.purpose,
+            "session": need.session or need.purpose,
             "affects": need.affects,
             "protocol": need.protocol,
             "port": need.port,

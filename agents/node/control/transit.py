@@ -54,6 +54,7 @@ def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[B
             (purpose, port, verdict.text),
             {
                 "purpose": purpose,
+                "session": purpose if peer else "",
                 "affects": "routes" if peer else "transit",
                 "protocol": _NAMES[flow.proto],
                 "port": port,

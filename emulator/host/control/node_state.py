@@ -263,6 +263,8 @@ class Blocked(TypedDict):
 
     # Such as "BGP" or "flannel's VXLAN".
     purpose: str
+    # The ``Session.protocol`` of the sessions that need it, if there are any.
+    session: NotRequired[str]
     # What fails without it: "pods", "forwarding", "routes", "api", "kubelet", "node-ports", or
     # "transit" for what a router forwards.
     affects: str

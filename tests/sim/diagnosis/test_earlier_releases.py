@@ -26,6 +26,7 @@ NEWER_FIELDS = {
     "verify_message",
     "delays",
     "qdisc_loses",
+    "session",
     "deviations",
     "assigned",
 }

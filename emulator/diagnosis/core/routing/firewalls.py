@@ -96,6 +96,9 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     so = _EFFECTS[group[0]["affects"]][1].format(
         peers="other nodes" if is_general else listed(peers)
     )
+    protocol, sessions = group[0].get("session"), evidence.nodes[name]["sessions"]
+    if any(each["protocol"] == protocol and not each["up"] for each in sessions):
+        so += f": {protocol} sessions are down"
     repairs = [reported(each["repair"]) for each in group]
     commands = " && ".join(on_node(each, repairs) for each in names[:MAX_REPAIRED])
     rest = f" (here for {MAX_REPAIRED} of {len(names)} machines)" if names[MAX_REPAIRED:] else ""
