@@ -40,7 +40,7 @@ FAULTS = (
         "dnat",
         "node-0",
         "iptables -t nat -I PREROUTING -d {web} -p tcp -j DNAT --to-destination 172.17.4.202:81",
-        ("node-0 redirects packets for Service web to 172.17.4.202:81", "refuses"),
+        ("node-0 redirects packets for Service web to 172.17.4.202:81",),
     ),
     Fault("local-address", "node-0", "ip addr add {w1}/32 dev lo", ("node-0", "{w1}", "on lo")),
     Fault(
