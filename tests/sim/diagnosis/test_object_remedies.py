@@ -111,6 +111,23 @@ async def test_a_policy_remedy_admits_only_the_flow(podwire_cluster: Cluster) ->
         assert [each.kind for each in await cluster.diagnose()] == ["policy-port"]
 
 
+@pytest.mark.podwire(time="virtual", nodes=2, network="weave")
+async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    guarded = [pod("w2", "node-1", "nginx", "web"), pod("db", "node-1", "nginx")]
+    for each in guarded:
+        each["metadata"]["labels"]["tier"] = "guarded"
+    deny = policy("deny", "", "ingress")
+    deny["spec"]["podSelector"] = {"matchLabels": {"tier": "guarded"}}
+    await cluster.apply([*guarded, deny, pod("other", "node-0", "nicolaka/netshoot", **IDLE)])
+    await set_scene(cluster, is_routable=False)
+    await asyncio.sleep(SETTLE_S)
+    await paste(cluster, (await cluster.trace("client", "web:80")).remedy)
+    assert (await cluster.trace("client", "web:80")).delivered
+    assert (await cluster.trace("other", "w1:80")).delivered
+    assert not (await cluster.trace("other", "w2:80")).delivered
+
+
 def renamed(obj: Object, name: str, kind: str = "", **spec: Any) -> Object:
     text = json.dumps(obj).replace('"app": "s"', f'"app": "{name}"')
     made = json.loads(text) | {"metadata": {"name": name}, "kind": kind or obj["kind"]}

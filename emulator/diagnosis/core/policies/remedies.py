@@ -53,7 +53,10 @@ def admit(
     first = flows[0]
     client, server = _selector(first.source, evidence), _selector(first.destination, evidence)
     if first.destination.pod and (labels := dig(service, "spec", "selector")):
-        server = {"matchLabels": labels}
+        # A new policy would isolate those of the Service's pods that none selects yet.
+        pods = selected("Pod", first.destination.namespace, {"matchLabels": labels}, evidence)
+        is_uniform = len({frozenset(_stable_labels(each).items()) for each in pods}) == 1
+        server = {"matchLabels": labels} if is_uniform or first.direction == "egress" else server
     own, other = (server, client) if first.direction == "ingress" else (client, server)
     rules = [_rule(first, other, evidence)]
     rules += (_rule(each, _selector(each.peer, evidence), evidence) for each in flows[1:])
