@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
@@ -13,13 +13,15 @@ from podwire.emulator.diagnosis.core.reasons import questions
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
+
+T = TypeVar("T")
 
 # The attempts come in the order of their importance, so the last questions are left out.
 MAX_QUESTIONS: Final = 96
@@ -36,13 +38,16 @@ async def with_reasons(
     for question in asked[:MAX_QUESTIONS]:
         for name in _machines_for(question, evidence):
             by_machine.setdefault(name, []).append(question)
-    controls = {each["name"]: each["control"] for each in machines_of(status)}
-    answers = await asyncio.gather(
-        *(_ask(controls[name], transport, each) for name, each in by_machine.items())
-    )
+
+    async def ask(name: str) -> Sequence[Sequence[Reason]] | None:
+        return await ask_machine(
+            name, status, transport, lambda node: node.reasons(by_machine[name])
+        )
+
+    answered = await asyncio.gather(*map(ask, by_machine))
     found: dict[Question, list[tuple[str, Reason]]] = {}
-    for (name, own), answered in zip(by_machine.items(), answers, strict=True):
-        for question, reasons in zip(own, answered, strict=False):
+    for (name, own), response in zip(by_machine.items(), answered, strict=True):
+        for question, reasons in zip(own, response or (), strict=False):
             found.setdefault(question, []).extend((name, each) for each in reasons)
     return evidence.with_facts(reasons=found)
 
@@ -54,11 +59,15 @@ def _machines_for(question: Question, evidence: Evidence) -> list[str]:
     return [name for name in names if name in evidence.nodes][:MAX_MACHINES_ASKED]
 
 
-async def _ask(
-    control: str, transport: Connector, asked: Sequence[Question]
-) -> Sequence[Sequence[Reason]]:
-    """Return a machine's answers; none if it has just failed, or runs an earlier release."""
-    with contextlib.suppress(PodwireError, TimeoutError):
-        async with asyncio.timeout(2 * HANGING_AFTER_S), NodeClient(control, transport) as node:
-            return await node.reasons(asked)
-    return ()
+async def ask_machine(
+    name: str,
+    status: ClusterStatus,
+    transport: Connector,
+    call: Callable[[NodeClient], Awaitable[T]],
+) -> T | None:
+    """Return a machine's response; None if it has just failed, or runs an earlier release."""
+    for control in (each["control"] for each in machines_of(status) if each["name"] == name):
+        with contextlib.suppress(PodwireError, TimeoutError):
+            async with asyncio.timeout(2 * HANGING_AFTER_S), NodeClient(control, transport) as node:
+                return await call(node)
+    return None

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns.core import COREFILE, NAMESPACE
-from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.emulator.diagnosis.core.dns import clients, server
 from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
-from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.diagnosis.daemons import ask_machine
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import key_of
 
@@ -31,18 +28,16 @@ async def dns_reviews(
     evidence: Evidence, status: ClusterStatus, transport: Connector, attempt: Attempt | None = None
 ) -> dict[str, DnsReview]:
     """Return the reviews by pod: of the name of an attempt, or else of all Services."""
-    controls = {each["name"]: each["control"] for each in machines_of(status)}
     found: dict[str, DnsReview] = {}
 
     async def ask(pod: Object, request: DnsRequest) -> None:
-        machine = machine_of(pod["spec"].get("nodeName", ""), evidence)
-        if machine in evidence.nodes and machine in controls:
-            # The node may just have failed, or run an earlier release.
-            with contextlib.suppress(PodwireError, TimeoutError):
-                node = NodeClient(controls[machine], transport)
-                async with asyncio.timeout(2 * HANGING_AFTER_S), node:
-                    if review := await node.review_dns(key_of(pod), request):
-                        found[pod["metadata"]["name"]] = review
+        name, key = machine_of(pod["spec"].get("nodeName", ""), evidence), key_of(pod)
+        if name in evidence.nodes:
+            review = await ask_machine(
+                name, status, transport, lambda node: node.review_dns(key, request)
+            )
+            if review:
+                found[name_of(pod)] = review
 
     await asyncio.gather(*(ask(*each) for each in _requests(evidence, attempt)))
     return dict(sorted(found.items()))

@@ -79,12 +79,25 @@ async def gather(
     timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
 
     async def state_of(machine: ComponentStatus) -> NodeState | str:
-        state = None if why_down(machine) else known.get(machine["name"])
-        return state or await _inspect(machine, transport, timeout_s)
+        """Return the state of a machine, or the reason why it does not respond."""
+        if found := why_down(machine) or known.get(machine["name"]):
+            return found
+        try:
+            async with (
+                asyncio.timeout(timeout_s),
+                NodeClient(machine["control"], transport) as node,
+            ):
+                return await node.inspect()
+        except TimeoutError:
+            silence = f"{machine['name']} has not responded for {timeout_s:.0f} s"
+            return f"{silence}: its process is stopped or stuck"
+        except OutdatedNodeError:
+            raise
+        except PodwireError as error:
+            return str(error)
 
     (objects, api_error), states = await asyncio.gather(
-        _objects(api, status, timeout_s),
-        asyncio.gather(*map(state_of, machines)),
+        _objects(api, status, timeout_s), asyncio.gather(*map(state_of, machines))
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
     logs = await dns_logs(api, objects.get("Pod", ()))
@@ -148,11 +161,8 @@ async def _objects(
     custom = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
-            custom = (
-                *custom,
-                *metallb.RESOURCES,
-                *await _addon_resources(api, {each.group for each in custom}),
-            )
+            addons = await _addon_resources(api, {each.group for each in custom})
+            custom = (*custom, *metallb.RESOURCES, *addons)
             lists = await asyncio.gather(
                 *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
@@ -204,21 +214,3 @@ async def dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
                 if response.status == HTTPStatus.OK:
                     logs[meta["name"]] = response.body.decode(errors="replace")
     return logs
-
-
-async def _inspect(
-    machine: ComponentStatus, transport: Connector, timeout_s: float
-) -> NodeState | str:
-    """Return the state of a machine, or the reason why it does not respond."""
-    name = machine["name"]
-    if why := why_down(machine):
-        return why
-    try:
-        async with asyncio.timeout(timeout_s), NodeClient(machine["control"], transport) as client:
-            return await client.inspect()
-    except TimeoutError:
-        return f"{name} has not responded for {timeout_s:.0f} s: its process is stopped or stuck"
-    except OutdatedNodeError:
-        raise
-    except PodwireError as error:
-        return str(error)

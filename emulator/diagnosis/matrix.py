@@ -7,20 +7,22 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.exchanges import result_of
-from podwire.emulator.diagnosis.core.families import only, pod_in, service_in
+from podwire.emulator.diagnosis.core.families import objects_in, only
 from podwire.emulator.diagnosis.core.matrix import Column, Matrix, columns, is_running, verdict
 from podwire.emulator.diagnosis.gather import versions_of, why_down
 from podwire.emulator.diagnosis.targets import Targets, addresses_of
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -53,37 +55,27 @@ async def trace_matrix(
     is_supervised = status["supervisor"] is not None
     notes = []
     if nodes:
-        sources = [
-            (name, name, ip)
-            for name, each in machines.items()
-            for ip in only(addresses_of(status, each), version)
-        ]
+        addresses = addresses_of(status).items()
+        sources = [(name, name, ip) for name, own in addresses for ip in only(own, version)]
         targets = [Column(name, (ip,), 0) for name, _, ip in sources]
     else:
         if why := why_down(status["controlplane"]):
             raise PodwireError(f"only nodes can be traced: {why}")
-        services, slices, listed = await asyncio.gather(
-            *(api.list(each, namespace) for each in (SERVICES, ENDPOINTSLICES, PODS))
-        )
-        pods = [*filter(is_running, (pod_in(each, version) for each in listed.items))]
-        if not pods:
+        kinds = SERVICES, ENDPOINTSLICES, PODS
+        lists = await asyncio.gather(*(api.list(each, namespace) for each in kinds))
+        objects = {kind.kind: each.items for kind, each in zip(kinds, lists, strict=True)}
+        evidence = Evidence(objects=objects_in(objects, version))
+        if not (pods := [*filter(is_running, evidence.all("Pod"))]):
             raise UsageError(f"namespace {namespace!r} has no running pods")
-        if idle := len(listed.items) - len(pods):
+        if idle := len(objects["Pod"]) - len(pods):
             notes.append(f"pods that are not running are omitted: {idle}")
         machine = Targets(api, status, namespace).machine
-        sources = [
-            (pod["metadata"]["name"], machine(pod["spec"]["nodeName"]), pod["status"]["podIP"])
-            for pod in pods
-        ]
-        served = [service_in(e, version) for e in services.items if version in service_versions(e)]
-        if others := sum(
-            bool(e["spec"].get("ipFamilies"))
-            for e in services.items
-            if version not in service_versions(e)
-        ):
+        sources = [(name_of(e), machine(e["spec"]["nodeName"]), e["status"]["podIP"]) for e in pods]
+        services = [each for each in evidence.all("Service") if each["spec"].get("clusterIP")]
+        served = [each for each in services if version in service_versions(each)]
+        if others := len(services) - len(served):
             notes.append(f"Services without IPv{version} are omitted: {others}")
-        own = [each for each in slices.items if each.get("addressType") == f"IPv{version}"]
-        targets = list(columns(served, own, pods))
+        targets = list(columns(served, pods, evidence))
     for what, count, limit in (
         ("sources", len(sources), MAX_SOURCES),
         ("targets", len(targets), MAX_TARGETS),
@@ -99,7 +91,8 @@ async def trace_matrix(
                 raise PodwireError(f"{node} is not a machine of this cluster")
             async with turns:
                 await check_node(machines[node], transport, is_supervised=is_supervised)
-                return await _row(machines[node], ip, targets, timeout_s or TIMEOUT_S, transport)
+                async with NodeClient(machines[node]["control"], transport) as client:
+                    return await _row(client, ip, targets, timeout_s or TIMEOUT_S)
         except OutdatedNodeError:
             raise
         except PodwireError as error:
@@ -113,17 +106,8 @@ async def trace_matrix(
 
 
 async def _row(
-    machine: ComponentStatus,
-    ip: str,
-    targets: Sequence[Column],
-    timeout_s: float,
-    transport: Connector,
+    node: NodeClient, ip: str, targets: Sequence[Column], timeout_s: float
 ) -> dict[str, str]:
-    async with NodeClient(machine["control"], transport) as node:
-        plans = [
-            await node.probe_plan(ip, address, each.port)
-            for each in targets
-            for address in each.addresses
-        ]
-        results = map(result_of, await node.probe_all(plans, timeout_s))
+    plans = [await node.probe_plan(ip, to, each.port) for each in targets for to in each.addresses]
+    results = map(result_of, await node.probe_all(plans, timeout_s))
     return {each.label: verdict([next(results) for _ in each.addresses]) for each in targets}

@@ -11,20 +11,28 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.diagnosis.core.attempt import Client, Destination
+from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.families import only, version_of
+from podwire.emulator.diagnosis.core.objects import (
+    SERVICE_NAME,
+    container_ports,
+    endpoints_of,
+    external_addresses,
+    is_headless,
+    ports_of,
+)
+from podwire.emulator.diagnosis.core.services.ingresses import routes_of
 from podwire.emulator.diagnosis.gather import versions_of
-from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.names import port_name
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import pod_ips, service_versions
-from podwire.emulator.kube.client.pod_references import find_pod, kind_called
+from podwire.emulator.kube.client.meta import is_deleting, pod_ips, service_versions
+from podwire.emulator.kube.client.pod_references import find_pod, kind_called, pods_of
 from podwire.emulator.kube.client.resource import (
     DEPLOYMENTS,
     ENDPOINTSLICES,
     INGRESSES,
     PODS,
-    REPLICATIONCONTROLLERS,
     SERVICES,
 )
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
@@ -36,7 +44,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.attempt import Protocol
     from podwire.emulator.diagnosis.core.evidence import Object
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -47,8 +55,6 @@ _HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASC
 # An IPv6 address that is followed by %DEVICE, also in brackets or in a URL.
 _SCOPED: Final = re.compile(r"(\w+://\[|\[)?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*%", re.IGNORECASE)
 MAX_ALIASES: Final = 8
-# In place of the rules or paths of an Ingress that has only a default backend.
-_DEFAULT: Final[tuple[Object, ...]] = ({},)
 
 
 class Target(NamedTuple):
@@ -86,6 +92,7 @@ class Targets:
         """Without a ``version``, an address or a Service decides, and otherwise the cluster."""
         self._api, self._status, self._namespace = api, status, namespace
         self._is_chosen = bool(version)
+        self._machines = addresses_of(status)
         self.version = version or versions_of(status)[0]
 
     def of_version(self, version: int) -> Targets:
@@ -94,16 +101,14 @@ class Targets:
 
     def machine(self, name: str) -> str:
         """Return the machine of a Node, which Kubernetes may call by its address."""
-        machines = machines_of(self._status)
+        machines = machines_of(self._status) if name else ()
         return next((each["name"] for each in machines if each.get("node_name") == name), name)
 
     async def client(self, label: str) -> Client:
         """Return the source, with no address for a pod that has none yet."""
         namespace = self._namespace
-        for node in machines_of(self._status):
-            if label and label in (node["name"], node.get("node_name")):
-                own = addresses_of(self._status, node)
-                return Client(label, node["name"], own[0], "", namespace, own)
+        if own := self._machines.get(node := self.machine(label)):
+            return Client(label, node, own[0], "", namespace, own)
         name = await find_pod(self._api, label, namespace)
         pod = await self._get(PODS, name, namespace)
         if pod is None:
@@ -137,11 +142,11 @@ class Targets:
             raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")
         transport: Protocol = "udp" if udp else "tcp"
         wanted = Destination(label, name, port, transport if port else "icmp")
-        kind, slash, own = name.partition("/")
+        kind, slash, _ = name.partition("/")
         if slash and kind.lower().partition(".")[0] in _INGRESS:
             if udp:
                 raise UsageError("TO: an Ingress cannot be probed with UDP")
-            return await self._ingress(wanted, own)
+            return await self._ingress(wanted)
         return await self._find(wanted, name)
 
     async def _find(self, wanted: Destination, name: str) -> Target:
@@ -150,12 +155,8 @@ class Targets:
                 raise UsageError(f"TO: {name} is not an IPv{self.version} address")
             self.version = ip_version(ip)
             return Target(wanted._replace(host=format_ip(ip)), (format_ip(ip),))
-        for node in machines_of(self._status):
-            if name and name in (node["name"], node.get("node_name")):
-                return Target(
-                    wanted._replace(kind="Node", name=node["name"]),
-                    only(addresses_of(self._status, node), self.version),
-                )
+        if addresses := self._machines.get(node := self.machine(name)):
+            return Target(wanted._replace(kind="Node", name=node), only(addresses, self.version))
         if kind := kind_called(name):
             return await self._of_kind(wanted, kind, name)
         if not _HOST.fullmatch(name):
@@ -194,94 +195,78 @@ class Targets:
 
     async def _of_kind(self, wanted: Destination, kind: Resource, name: str) -> Target:
         own, namespace = name.partition("/")[2], self._namespace
-        found = await self._get(kind, own, namespace)
-        if found is None:
-            raise UsageError(f"TO: {name!r} not found in namespace {namespace!r}")
+        found = await self._existing(kind, name)
         if kind == SERVICES:
             return await self._service(wanted._replace(host=own), found, own, namespace)
         pods: Sequence[Object] = [found]
         if kind != PODS:
-            selector = found["spec"].get("selector")
-            is_map = kind == REPLICATIONCONTROLLERS
-            text = format_labels(selector) if is_map else format_label_selector(selector)
-            listed = (await self._api.list(PODS, namespace, label_selector=text)).items
-            pods = [each for each in listed if not each["metadata"].get("deletionTimestamp")]
-            if not pods:
-                raise UsageError(f"{name!r} has no pods")
+            pods = await pods_of(self._api, kind, name, namespace)
+            pods = [each for each in pods if not is_deleting(each)] or pods
             if not self._addresses(pods):
-                kind, own = PODS, pods[0]["metadata"]["name"]
+                kind, own = PODS, name_of(pods[0])
         return Target(_of(wanted, kind.kind, own, namespace), self._addresses(pods))
+
+    async def _existing(self, kind: Resource, name: str) -> Object:
+        """Return the object ``KIND/NAME``, or raise UsageError."""
+        if (found := await self._get(kind, name.partition("/")[2], self._namespace)) is None:
+            raise UsageError(f"TO: {name!r} not found in namespace {self._namespace!r}")
+        return found
 
     def _addresses(self, pods: Sequence[Object]) -> tuple[str, ...]:
         return only((ip for pod in pods for ip in pod_ips(pod)), self.version)
 
     async def _service(
-        self, wanted: Destination, service: Object, name: str, namespace: str
+        self, wanted: Destination, service: Object, name: str, namespace: str, aliases: int = 0
     ) -> Target:
         spec, destination = service["spec"], _of(wanted, "Service", name, namespace)
         if spec.get("type") == "ExternalName":
-            return Target(destination, await self._alias(spec["externalName"]), name)
+            # The API has addresses only if the alias leads to another Service.
+            first, *rest = spec["externalName"].split(".")
+            is_followed = rest[1:2] == ["svc"] and aliases < MAX_ALIASES
+            if is_followed and (other := await self._get(SERVICES, first, rest[0])):
+                found = await self._service(wanted, other, first, rest[0], aliases + 1)
+                return Target(destination, found.addresses, name)
+            return Target(destination, name=name)
         if not self._is_chosen and service_versions(service)[0] in versions_of(self._status):
             self.version = service_versions(service)[0]
-        if spec.get("clusterIP") not in (None, "", "None"):
+        if not is_headless(service):
             return Target(destination, only(_cluster_ips(spec), self.version))
-        ready = await self._ready(name, namespace, self.version)
-        return Target(destination, tuple(sorted({each["addresses"][0] for each in ready})))
+        behind = endpoints_of(service, None, await self._slices(service, self.version))
+        return Target(destination, tuple(sorted({each.ip for each in behind if each.ready})))
 
-    async def _alias(self, name: str) -> tuple[str, ...]:
-        """Return the addresses of the Service to which the alias of an ExternalName leads."""
-        for _ in range(MAX_ALIASES):
-            first, *rest = name.split(".")
-            service = await self._get(SERVICES, first, rest[0]) if rest[1:2] == ["svc"] else None
-            if service is None:
-                break
-            if service["spec"].get("type") != "ExternalName":
-                nowhere = Destination(name, name, 0, "icmp")
-                return (await self._service(nowhere, service, first, rest[0])).addresses
-            name = service["spec"]["externalName"]
-        return ()
-
-    async def _ingress(self, wanted: Destination, name: str) -> Target:
-        ingress = await self._get(INGRESSES, name, self._namespace)
-        if ingress is None:
-            raise UsageError(f"TO: {wanted.host!r} not found in namespace {self._namespace!r}")
-        addresses = self._balanced(ingress)
-        spec, urls = ingress["spec"], []
-        secure = {host for each in spec.get("tls") or () for host in each.get("hosts") or ()}
-        for rule in spec.get("rules") or _DEFAULT:
-            is_secure = wanted.port == 443 if wanted.port else rule.get("host") in secure
+    async def _ingress(self, wanted: Destination) -> Target:
+        ingress = await self._existing(INGRESSES, wanted.host)
+        addresses, name, urls = self._balanced(ingress), name_of(ingress), []
+        secure = {host for each in items(ingress, "spec", "tls") for host in items(each, "hosts")}
+        for host, path in dict.fromkeys((e.host, e.path) for e in routes_of(ingress)) or [
+            ("", "/")
+        ]:
+            is_secure = wanted.port == 443 if wanted.port else host in secure
             scheme = "https" if is_secure else "http"
-            host = (rule.get("host") or "").replace("*", "any") or (*addresses, name)[0]
-            base = _of(wanted, "Ingress", name, self._namespace)._replace(
-                host=host, port=wanted.port or DEFAULT_PORTS[scheme], protocol="tcp", scheme=scheme
-            )
-            for path in (rule.get("http") or {}).get("paths") or _DEFAULT:
+            url = _of(wanted, "Ingress", name, self._namespace)._replace(
+                host=host.replace("*", "any") or (*addresses, name)[0],
+                port=wanted.port or DEFAULT_PORTS[scheme],
+                protocol="tcp",
+                scheme=scheme,
                 # The literal start of a regular expression.
-                literal = re.split(r"[(\[*?$]", path.get("path") or "/")[0]
-                urls.append(base._replace(path=quote(literal or "/")))
+                path=quote(re.split(r"[(\[*?$]", path)[0] or "/"),
+            )
+            urls.append(url)
         return Target(urls[0], addresses, requests=tuple(urls))
 
     async def _served(self, url: Destination) -> Target | None:
-        """Return the Ingress that has a rule for the host of a URL."""
-        patterns = url.host, f"*.{url.host.partition('.')[2]}"
-        ingresses = (await self._api.list(INGRESSES)).items
-        matches = []
-        for index, each in enumerate(ingresses):
-            rules = (rule for rule in items(each, "spec", "rules") if rule.get("host") in patterns)
-            paths = (path for rule in rules for path in items(rule, "http", "paths") or _DEFAULT)
-            for path in paths:
-                prefix = path.get("path") or ""
-                # The longest path that matches sorts first.
-                matches.append((not url.path.startswith(prefix or "/"), -len(prefix), index))
-        if not matches:
+        """Return the Ingress for the host of a URL, preferably with the longest matching path."""
+        hosts = url.host, f"*.{url.host.partition('.')[2]}"
+        routes = (e for each in (await self._api.list(INGRESSES)).items for e in routes_of(each))
+        if not (own := [each for each in routes if each.host in hosts]):
             return None
-        ingress = ingresses[min(matches)[2]]
-        meta = ingress["metadata"]
-        destination = _of(url, "Ingress", meta["name"], meta["namespace"])
+        path = url.path.partition("?")[0]
+        ingress = max(own, key=lambda each: (each.matches(path), len(each.path))).ingress
+        destination = _of(url, "Ingress", name_of(ingress), namespace_of(ingress))
         return Target(destination, self._balanced(ingress))
 
     def _balanced(self, ingress: Object) -> tuple[str, ...]:
-        addresses = _balancer_addresses(ingress)
+        addresses = external_addresses(ingress)
         if addresses and not self._is_chosen:
             self.version = version_of(addresses[0])
         return only(addresses, self.version)
@@ -289,15 +274,11 @@ class Targets:
     async def endpoints(self, address: str, port: int) -> Endpoints:
         """Return the endpoints behind a Service's address or node port, and an address's node."""
         with contextlib.suppress(PodwireError, OSError):
-            is_node = any(
-                address in (each["ip"], *addresses_of(self._status, each))
-                for each in machines_of(self._status)
-            )
+            machines = machines_of(self._status)
+            is_node = any(address in (e["ip"], *self._machines[e["name"]]) for e in machines)
             for service in (await self._api.list(SERVICES)).items:
-                spec = service["spec"]
-                own = *_cluster_ips(spec), *(spec.get("externalIPs") or ())
-                is_own = address in (*own, *_balancer_addresses(service))
-                for each in spec.get("ports") or ():
+                is_own = address in (*_cluster_ips(service["spec"]), *external_addresses(service))
+                for each in ports_of(service):
                     if (is_own and each["port"] == port) or (
                         is_node and each.get("nodePort") == port
                     ):
@@ -311,18 +292,14 @@ class Targets:
         return Endpoints()
 
     async def _behind(self, service: Object, port: Object, address: str) -> Endpoints:
-        spec, meta = service["spec"], service["metadata"]
-        ready = await self._ready(meta["name"], meta["namespace"], version_of(address))
-        servers = {
-            (each["addresses"][0], own["port"]): None
-            for each in ready
-            for own in each["ports"]
-            if own.get("port") and (own.get("name") or "") == port.get("name", "")
-        }
-        is_local = spec.get("internalTrafficPolicy") == "Local" or any("hints" in e for e in ready)
+        spec, slices = service["spec"], await self._slices(service, version_of(address))
+        found = endpoints_of(service, port, slices)
+        servers = {(each.ip, each.port): None for each in found if each.port}
+        listed = (each for own in slices.all("EndpointSlice") for each in items(own, "endpoints"))
+        is_local = spec.get("internalTrafficPolicy") == "Local" or any("hints" in e for e in listed)
         return Endpoints(
-            len({each["addresses"][0] for each in ready}),
-            frozenset(self.machine(each.get("nodeName") or "") for each in ready),
+            len({each.ip for each in found}),
+            frozenset(self.machine(each.node) for each in found),
             (*servers,) if address in _cluster_ips(spec) and not is_local else (),
             spec.get("sessionAffinity") == "ClientIP",
         )
@@ -352,16 +329,12 @@ class Targets:
         services = (await self._api.list(SERVICES)).items
         return [s["metadata"]["namespace"] for s in services if s["metadata"]["name"] == service]
 
-    async def _ready(self, service: str, namespace: str, version: int) -> list[Object]:
-        selector = f"kubernetes.io/service-name={service}"
-        slices = await self._api.list(ENDPOINTSLICES, namespace, label_selector=selector)
-        return [
-            {**each, "ports": piece.get("ports") or ()}
-            for piece in slices.items
-            if piece.get("addressType") == f"IPv{version}"
-            for each in piece.get("endpoints") or ()
-            if (each.get("conditions") or {}).get("ready", True)
-        ]
+    async def _slices(self, service: Object, version: int) -> Evidence:
+        """Read a Service's EndpointSlices of one IP version."""
+        selector = f"{SERVICE_NAME}={name_of(service)}"
+        found = await self._api.list(ENDPOINTSLICES, namespace_of(service), label_selector=selector)
+        own = [each for each in found.items if each.get("addressType") == f"IPv{version}"]
+        return Evidence(objects={"EndpointSlice": own})
 
     async def _port(self, name: str, text: str) -> int:
         """Return a port's number; a Service or a container may have a name for it."""
@@ -376,11 +349,9 @@ class Targets:
                     return int(each["port"])
             if kind_called(name) not in (None, SERVICES):
                 first = await find_pod(self._api, name, namespace)
-            pod = await self._get(PODS, first, namespace)
-            for container in items(pod, "spec", "containers"):
-                for each in container.get("ports") or ():
-                    if each.get("name") == text:
-                        return int(each["containerPort"])
+            for each in container_ports(await self._get(PODS, first, namespace) or {}):
+                if each.get("name") == text:
+                    return int(each["containerPort"])
         raise UsageError(f"TO: {text!r} is not a port")
 
     async def _get(self, resource: Resource, name: str, namespace: str) -> Object | None:
@@ -392,14 +363,17 @@ class Targets:
             return None
 
 
-def addresses_of(status: ClusterStatus, machine: ComponentStatus) -> tuple[str, ...]:
-    """Return a machine's address of each IP version.
+def addresses_of(status: ClusterStatus) -> dict[str, tuple[str, ...]]:
+    """Return each machine's address of each IP version.
 
     Of a node with two routers, it is the one that both can reach.
     """
-    known = status["topology"]["machines"] if machine.get("rack") else ()
-    own = (each.get("loopback") for each in known if each["name"] == machine["name"])
-    return tuple(filter(None, (str(next(own, None) or machine["ip"]), machine.get("ip6"))))
+    loopbacks = {e["name"]: e.get("loopback") for e in items(status, "topology", "machines")}
+    found = {}
+    for each in machines_of(status):
+        ip = (each.get("rack") and loopbacks.get(each["name"])) or each["ip"]
+        found[each["name"]] = tuple(filter(None, (ip, each.get("ip6"))))
+    return found
 
 
 def _split(label: str) -> tuple[str, str, str]:
@@ -443,8 +417,3 @@ def _of(wanted: Destination, kind: str, name: str, namespace: str) -> Destinatio
 
 def _cluster_ips(spec: Object) -> Sequence[str]:
     return spec.get("clusterIPs") or (spec.get("clusterIP") or "",)
-
-
-def _balancer_addresses(found: Object) -> tuple[str, ...]:
-    balancer = (found.get("status") or {}).get("loadBalancer") or {}
-    return tuple(each["ip"] for each in balancer.get("ingress") or () if each.get("ip"))

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.cluster.client.trace_text import last_seen
+from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.path import short_path
-from podwire.emulator.diagnosis.core.text import render
+from podwire.emulator.diagnosis.core.journey import with_port
+from podwire.emulator.diagnosis.core.path import duration, short_path
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.exchanges import Probed
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.path import Stage
     from podwire.emulator.host.control.node_messages import Step
+
+_PROTOCOLS: Final = {"tcp": "TCP", "udp": "UDP", "icmp": "ping"}
 
 
 @dataclass(frozen=True)
@@ -100,21 +103,52 @@ class Traced:
         """The outcome, where an unanswered probe was last seen, and the cause of a failure."""
         shown = self._shown
         is_silent = shown is not None and not shown.answered
-        seen = last_seen(self.steps, self.pods) if is_silent else ""
+        seen = trace_text.last_seen(self.steps, self.pods) if is_silent else ""
         return printable("; ".join(filter(None, (self.outcome, seen, self._known_cause))))
 
+    @property
+    def heading(self) -> str:
+        """The two ends and the protocol."""
+        target = self.attempt.destination
+        return f"{self.attempt.client.label} → {target.label} ({_PROTOCOLS[target.protocol]})"
+
+    @property
+    def measurements(self) -> str:
+        """The latency, the endpoints, the failures and the loss in parentheses, or ""."""
+        attempt, last = self.attempt, self.attempt.backend or self.attempt
+        connects = [each for each in last.exchanges if each.purpose == "connect"]
+        times = [each.round_trip_s for each in connects if each.round_trip_s is not None]
+        # A probe can be lost before the Service has chosen its endpoint.
+        balanced = {each.address for each in connects if each.endpoint != each.address}
+        tried = {each.endpoint for each in connects if each.endpoint} - balanced
+        working = {each.endpoint for each in connects if not each.failed} & tried
+        parts = [f"round trip {duration(max(times))}"] if times else []
+        if len(tried) > 1:
+            parts.append(f"{len(working)} of {len(tried)} endpoints respond")
+        elif working and balanced:
+            parts.append("1 endpoint")
+        if 0 < attempt.share < 1:
+            parts.append(f"about {attempt.share * 100:.2g} % of attempts fail")
+        if 0 < attempt.lost < attempt.sent:
+            parts.append(f"{attempt.lost} of {attempt.sent} probes lost")
+        return f" ({', '.join(parts)})" if parts else ""
+
     def text(self, *, verbose: bool = False) -> str:
-        """Return the path, and then the result, the cause and the remedy."""
-        return render(
-            self.attempt,
-            self.pods,
-            result=self.outcome,
-            cause=self.cause,
-            remedy=self.remedy,
-            notes=self.notes,
-            verbose=verbose,
-            hidden_comments=self.hidden_comments,
-        )
+        """Return the path, the notes, the result, the cause and the remedy; no final newline."""
+        attempt, path, blocks = self.attempt, self.path, [[self.heading]]
+        if verbose:
+            for each in attempt.exchanges + (attempt.backend.exchanges if attempt.backend else ()):
+                to = with_port(each.address, each.port)
+                title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
+                steps = trace_text.render(each.steps, self.pods)
+                blocks.append([title, *steps.rstrip("\n").split("\n")] if each.steps else [title])
+        stages = path[:1] + [each for last, each in pairwise(path) if not _is_implied(last, each)]
+        blocks.append([*_lines(stages, self.hidden_comments)])
+        result = self.outcome + self.measurements
+        ending = {"Result": result, "Cause": self.cause, "Remedy": self.remedy}
+        blocks.append([f"Note:   {note}" for note in self.notes])
+        blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
+        return "\n\n".join("\n".join(map(printable, block)) for block in blocks if block)
 
     def to_json(self) -> dict[str, Any]:
         """Return the document of ``-o json``; each step also names its pod, "" outside of pods."""
@@ -144,3 +178,26 @@ class Traced:
             "cause": self.cause,
             "remedy": self.remedy,
         }
+
+
+def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
+    places = ["" if _is_between(each) else _place(each) for each in stages]
+    width = max(map(len, places), default=0)
+    kinds = max((len(each["kind"]) for each in stages), default=0)
+    for stage, place in zip(stages, places, strict=True):
+        mark, rule = "✗" if stage["dropped"] else " ", stage["rule"]
+        comments = trace_text.comments(rule, hidden_comments) if rule and stage["dropped"] else ""
+        yield f"{mark} {stage['kind']:<{kinds}}  {place:<{width}}  {stage['summary']}{comments}"
+
+
+def _is_implied(previous: Stage, stage: Stage) -> bool:
+    """Whether a stage is a link without delay, to which a router's line already leads."""
+    return _is_between(stage) and previous["kind"] == "router" and not stage["delay_s"]
+
+
+def _is_between(stage: Stage) -> bool:
+    return stage["kind"] == "wire" and not stage["dropped"]
+
+
+def _place(stage: Stage) -> str:
+    return f"{stage['node']}/{stage['pod']}" if stage["pod"] else stage["node"]

@@ -24,7 +24,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Hashable, Sequence
 
-    from podwire.emulator.diagnosis.core.flows import Failure, Flow
+    from podwire.emulator.diagnosis.core.attempt import Failure, Flow
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.host.control.walks import View

@@ -1,4 +1,4 @@
-"""What a client did to reach a target, and what happened to its packets."""
+"""What a real or imagined client did to reach a target, and what happened to its packets."""
 
 from __future__ import annotations
 
@@ -144,3 +144,30 @@ class Attempt:
     share: float = 0.0
     # The failed attempt of an Ingress controller to reach its backend for this client.
     backend: Attempt | None = None
+
+
+class Flow(NamedTuple):
+    """An imagined connection from the namespace of ``node`` that has the address ``source``.
+
+    A machine chooses its own source address, as its programs would.  A ping has the port 0.
+    Without ``full_size``, TCP ends after the handshake, which halves the cost.
+    """
+
+    node: str
+    source: str
+    address: str
+    port: int
+    protocol: Protocol
+    full_size: bool = True
+
+
+class Failure(NamedTuple):
+    """A flow that does not work on some of its paths.
+
+    ``exchanges`` has one path for each way of failing, with its steps as a probe would record them,
+    and ``share`` is the part of all connections that fail.
+    """
+
+    flow: Flow
+    exchanges: tuple[Exchange, ...]
+    share: float

@@ -9,8 +9,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
+from podwire.emulator.diagnosis.core.attempt import Flow
 from podwire.emulator.diagnosis.core.families import only, version_of
-from podwire.emulator.diagnosis.core.flows import Flow
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
@@ -22,6 +22,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.services.ingresses import backends, is_controller
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
+from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -165,7 +166,7 @@ class _Plan:
             address = service["spec"].get("clusterIP")
             if not address or is_headless(service) or version_of(address) != evidence.version:
                 continue
-            if max(map(_revision, (service, *slices_of(service, evidence)))) > known_until:
+            if max(map(resource_version, (service, *slices_of(service, evidence)))) > known_until:
                 continue
             is_dns = service is evidence.get("Service", "kube-dns", "kube-system")
             for port in ports_of(service):
@@ -218,7 +219,3 @@ class _Plan:
             if version_of(e.ip) == evidence.version
         }
         yield from _sample(controllers, [*targets])
-
-
-def _revision(obj: Object) -> int:
-    return int(obj["metadata"].get("resourceVersion") or 0)

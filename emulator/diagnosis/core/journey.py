@@ -89,11 +89,16 @@ def place_of(step: Step) -> tuple[str, str]:
     return step["node"], step["netns"]
 
 
-def source_of(header: Header) -> str:
+def with_port(address: str, port: int) -> str:
     """Return ``address:port``, or only the address for a protocol without ports."""
-    return join_host_port(header["src"], header["sport"]) if header["sport"] else header["src"]
+    return join_host_port(address, port) if port else address
+
+
+def source_of(header: Header) -> str:
+    """Return the source of a packet, with its port."""
+    return with_port(header["src"], header["sport"])
 
 
 def destination_of(header: Header) -> str:
-    """Return ``address:port``, or only the address for a protocol without ports."""
-    return join_host_port(header["dst"], header["dport"]) if header["dport"] else header["dst"]
+    """Return the destination of a packet, with its port."""
+    return with_port(header["dst"], header["dport"])

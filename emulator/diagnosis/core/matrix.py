@@ -6,11 +6,18 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.objects import (
+    container_ports,
+    endpoints_of,
+    is_headless,
+    ports_of,
+)
+from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 _MARKS: Final = {"ok": "✓", "partial": "~", "refused": "R", "unreachable": "U", "timeout": "✗"}
 _NO_MARK: Final = "?"
@@ -25,7 +32,7 @@ class Column(NamedTuple):
     """A target; ``addresses`` has one entry for each probe, and port 0 means a ping."""
 
     label: str
-    addresses: tuple[str, ...]
+    addresses: Sequence[str]
     port: int
 
 
@@ -78,33 +85,19 @@ def is_running(pod: Object) -> bool:
 
 
 def columns(
-    services: Sequence[Object], slices: Sequence[Object], pods: Sequence[Object]
+    services: Sequence[Object], pods: Sequence[Object], evidence: Evidence
 ) -> Iterator[Column]:
     """Return the TCP ports of Services and pods; a pod without known ports is pinged."""
     for service in services:
-        name, spec = service["metadata"]["name"], service["spec"]
-        ready = {
-            each["addresses"][0]
-            for piece in slices
-            if (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name") == name
-            for each in piece.get("endpoints") or ()
-            if (each.get("conditions") or {}).get("ready", True)
-        }
-        if spec.get("clusterIP") == "None":
-            addresses = tuple(sorted(ready))
-        elif spec.get("clusterIP"):
-            count = len(ready) * _PROBES_PER_ENDPOINT if len(ready) > 1 else 1
-            addresses = (spec["clusterIP"],) * count
-        else:
-            continue
-        for port in _tcp(spec.get("ports"), "port"):
-            yield Column(f"service/{name}:{port}", addresses[:MAX_PROBES_PER_TARGET], port)
+        ready = sorted({each.ip for each in endpoints_of(service, None, evidence) if each.ready})
+        count = len(ready) * _PROBES_PER_ENDPOINT if len(ready) > 1 else 1
+        every = ready if is_headless(service) else [service["spec"]["clusterIP"]] * count
+        for port in _tcp(ports_of(service), "port"):
+            yield Column(f"service/{name_of(service)}:{port}", every[:MAX_PROBES_PER_TARGET], port)
     for pod in pods:
         name, ip = pod["metadata"]["name"], pod["status"]["podIP"]
-        ports = {
-            p for c in pod["spec"]["containers"] for p in _tcp(c.get("ports"), "containerPort")
-        }
-        for piece in slices:
+        ports = {*_tcp(container_ports(pod), "containerPort")}
+        for piece in evidence.all("EndpointSlice"):
             if any(ip in each["addresses"] for each in piece.get("endpoints") or ()):
                 ports.update(_tcp(piece.get("ports"), "port"))
         for port in sorted(ports) or (0,):

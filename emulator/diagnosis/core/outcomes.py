@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.finding import (
     about_machine,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.journey import ROOT, journey_of
+from podwire.emulator.diagnosis.core.journey import ROOT, journey_of, with_port
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import is_intended
@@ -24,14 +24,12 @@ from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
-from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Exchange
+    from podwire.emulator.diagnosis.core.attempt import Exchange, Failure
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.flows import Failure
 
 # The different failures that are explained; each can take a few milliseconds.
 MAX_LOSSES: Final = 48
@@ -82,9 +80,7 @@ def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attemp
     client = Client(flow.node, flow.node, flow.source)
     if pod := evidence.pods_by_address.get(flow.source):
         client = Client(label(pod), flow.node, flow.source, name_of(pod), namespace_of(pod))
-    target = Destination(
-        _with_port(flow.address, flow.port), flow.address, flow.port, flow.protocol
-    )
+    target = Destination(with_port(flow.address, flow.port), flow.address, flow.port, flow.protocol)
     frontend = frontend_of(exchange, evidence)
     obj = frontend.service if frontend else evidence.pods_by_address.get(flow.address)
     if obj is not None:
@@ -97,10 +93,6 @@ def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attemp
         routers=frozenset(each.name for each in topology.of_kind("router")),
         nics=frozenset(nic.name for each in topology.machines for nic in each.interfaces),
     )
-
-
-def _with_port(address: str, port: int) -> str:
-    return join_host_port(address, port) if port else address
 
 
 def with_outcomes(lost: Iterable[Loss], evidence: Evidence) -> list[Finding]:

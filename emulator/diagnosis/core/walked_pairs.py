@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.flows import Flow
+    from podwire.emulator.diagnosis.core.attempt import Flow
     from podwire.emulator.host.control.walks import View
 
 # An aspect counts as the cause after it has been part of this many failed flows.

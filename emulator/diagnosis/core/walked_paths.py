@@ -6,15 +6,14 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from podwire.emulator.diagnosis.core.attempt import Failure
 from podwire.emulator.diagnosis.core.exchanges import probed, with_directions
-from podwire.emulator.diagnosis.core.flows import Failure
 from podwire.emulator.host.control.walks import CONNECT, FROM_SERVER, Frame, Turn
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Exchange
-    from podwire.emulator.diagnosis.core.flows import Flow
+    from podwire.emulator.diagnosis.core.attempt import Exchange, Flow
     from podwire.emulator.host.control.node_messages import ProbeOutcome, Step
     from podwire.emulator.host.control.walks import Report
 

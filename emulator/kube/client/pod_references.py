@@ -20,8 +20,9 @@ from podwire.emulator.kube.client.resource import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -84,19 +85,26 @@ async def find_pod(client: RestClient, name: str, namespace: str) -> str:
     kind, own = kind_called(name), name.partition("/")[2]
     if kind is None or kind == PODS:
         return own or name
+    return str(min(await pods_of(client, kind, name, namespace), key=rank)["metadata"]["name"])
+
+
+async def pods_of(
+    client: RestClient, kind: Resource, name: str, namespace: str
+) -> Sequence[Object]:
+    """Return the pods of the workload ``KIND/NAME``; raises UsageError if there are none."""
     try:
-        workload = await client.get(kind, namespace, own)
+        found = await client.get(kind, namespace, name.partition("/")[2])
     except ApiError as error:
         if error.status != 404:
             raise
         raise UsageError(f"{name!r} not found in namespace {namespace!r}") from None
-    selector = workload["spec"].get("selector")
+    selector = found["spec"].get("selector")
     is_map = kind in (SERVICES, REPLICATIONCONTROLLERS)
     text = format_labels(selector) if is_map else format_label_selector(selector)
     pods = (await client.list(PODS, namespace, label_selector=text)).items if selector else ()
     if not pods:
         raise UsageError(f"{name!r} has no pods")
-    return str(min(pods, key=rank)["metadata"]["name"])
+    return pods
 
 
 def rank(pod: Mapping[str, Any]) -> tuple[bool, bool, bool, str]:

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.diagnosis import walker
-from podwire.emulator.diagnosis.core.attempt import Client
-from podwire.emulator.diagnosis.core.flows import Flow
+from podwire.emulator.diagnosis.core.attempt import Client, Flow
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.sender import Sender
 from podwire.emulator.host.sockets.control import ControlClient
@@ -26,8 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire import Cluster
-    from podwire.emulator.diagnosis.core.attempt import Exchange
-    from podwire.emulator.diagnosis.core.flows import Failure
+    from podwire.emulator.diagnosis.core.attempt import Exchange, Failure
 
 CHANGES = 6
 ARP_TIMEOUT_S = 3

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 from podwire.emulator.diagnosis.core.journey import destination_of, source_of
 from podwire.emulator.diagnosis.core.path import TUNNELS, route_text, rule_text
-from podwire.emulator.diagnosis.core.text import heading, measurements
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.path import Stage
@@ -66,13 +65,13 @@ def report_of(traced: Traced) -> Report:
     """Describe a trace; its stages are those of ``path`` in its JSON."""
     path = traced.path
     ending = [
-        ("Result", traced.outcome + measurements(traced.attempt)),
+        ("Result", traced.outcome + traced.measurements),
         ("Cause", traced.cause),
         ("Remedy", traced.remedy),
         *(("Note", note) for note in traced.notes),
     ]
     return {
-        "heading": heading(traced.attempt),
+        "heading": traced.heading,
         "delivered": traced.delivered,
         "stages": [_entry(*pair) for pair in zip(path, [None, *path], strict=False)],
         "ending": [(label, text) for label, text in ending if text],
