@@ -19,8 +19,10 @@ from podwire.emulator.diagnosis.core.choices import (
 )
 from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, requested
 from podwire.emulator.diagnosis.core.families import version_of
+from podwire.emulator.diagnosis.core.journey import with_port
+from podwire.emulator.diagnosis.core.walked_paths import MAX_MTU_STEPS
 from podwire.emulator.diagnosis.targets import DEFAULT_PORTS
-from podwire.emulator.net.addr import address_or_none, join_host_port
+from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -29,11 +31,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.choices import Summary
     from podwire.emulator.diagnosis.sender import Sender
     from podwire.emulator.diagnosis.targets import Target, Targets
-    from podwire.emulator.host.control.node_messages import (
-        LookupOutcome,
-        PlannedProbe,
-        ProbeOutcome,
-    )
+    from podwire.emulator.host.control.node_messages import LookupOutcome, PlannedProbe
 
     Server = tuple[str, int]
 
@@ -54,8 +52,6 @@ SHARE_CONNECTIONS: Final = 8
 MAX_REQUESTS: Final = 32
 # Repetitions of a lookup whose queries are only sometimes lost, or for each server that can answer.
 MAX_LOOKUPS: Final = 12
-# Links with ever smaller MTUs that one path can have.
-MAX_MTU_STEPS: Final = 4
 DNS_PORT: Final = 53
 DNS_QUESTION: Final = "kubernetes.default.svc.cluster.local"
 # Cluster DNS starts after the cluster; the rules for it follow within a second or two.
@@ -84,10 +80,10 @@ class Prober:
         self._patience_s = options.timeout_s or PATIENT_TIMEOUT_S
         self.probes: list[Probed] = []
         self.notes: list[str] = []
-        self._mtus: dict[tuple[str, int], None] = {}
         # The endpoints and next hops that the probes have met.
         self._links: set[tuple[str, str]] = set()
-        self._share = 0.0
+        # The share of failures at each stage.
+        self._shares = [0.0]
 
     async def attempt(self, target: Target) -> Attempt:
         """Probe a target; if its lookup fails, the API's addresses are still tried."""
@@ -101,7 +97,7 @@ class Prober:
         if servers:
             summary = summarize(await self._connect(servers[:MAX_ENDPOINTS], destination))
             self.probes += summary.probes
-            self._fails(summary.share)
+            self._shares.append(summary.share)
             sent, losses = summary.sent, [each.exchange for each in summary.lost]
             connects = [each.exchange for each in summary.probes]
             if not summary.share and destination.protocol == "tcp" and not losses:
@@ -117,14 +113,9 @@ class Prober:
             len(losses),
             tuple(losses),
             self.sender.routers,
-            tuple(self._mtus),
             self.sender.nics,
-            share=self._share,
+            share=max(self._shares),
         )
-
-    def _fails(self, share: float) -> None:
-        """Record the share of failures at one stage."""
-        self._share = max(self._share, share)
 
     async def _explore(
         self,
@@ -208,7 +199,7 @@ class Prober:
         if _partial_failure(by_server) and any(map(self._may_be_delayed, chain(*by_server))):
             by_server = await self._query(found, LOSS_PROBES, self._patience_s / 2)
         if summary := _partial_failure(by_server):
-            self._fails(summary.share)
+            self._shares.append(summary.share)
             self.probes += [each for each in summary.probes if each.exchange.failed][:1]
             return {**found, "error": "timeout"}
         queries = [*chain(*by_server)]
@@ -245,7 +236,7 @@ class Prober:
                 break
             outcomes.append(found)
         failed = [each for each in outcomes if each["error"]]
-        self._fails(len(failed) / len(outcomes))
+        self._shares.append(len(failed) / len(outcomes))
         addresses = dict.fromkeys(ip for each in outcomes for ip in each["addresses"])
         return {**(failed or outcomes)[0], "addresses": [*addresses]}
 
@@ -344,7 +335,7 @@ class Prober:
             sample = [*connects] * math.ceil(SHARE_CONNECTIONS / len(connects))
             found += await asyncio.gather(*map(use, sample))
         failing = [*filter(_has_failed, found)]
-        self._fails(len(failing) / len(found))
+        self._shares.append(len(failing) / len(found))
         by_endpoint = {own[0].exchange.endpoint: own for own in (*found[::-1], *failing) if own}
         return [each for own in by_endpoint.values() for each in own]
 
@@ -390,27 +381,28 @@ class Prober:
 
     async def _one_way(self, node: str, plan: PlannedProbe, timeout_s: float) -> Probed | None:
         """Send a full-size segment, and smaller ones as path MTU discovery would."""
-        mtu, result = 0, None
+        mtu, too_big = 0, []
         for _ in range(MAX_MTU_STEPS):
-
-            async def send(mtu: int = mtu, timeout_s: float = timeout_s) -> ProbeOutcome | None:
-                return await self.sender.nodes[node].probe_full_size(plan, mtu, timeout_s)
-
+            send = partial(self.sender.nodes[node].probe_full_size, plan, mtu, timeout_s)
             outcome, (steps,) = await self.sender.record([plan], timeout_s, send)
             if outcome is None:
                 return None
-            result = probed("full-size", plan, outcome, steps)
-            limits = [step["mtu"] for step in steps if step["mtu"]]
-            at_routers = (s for s in steps if s["mtu"] and s["node"] in self.sender.routers)
-            self._mtus |= dict.fromkeys((step["node"], step["mtu"]) for step in at_routers)
+            limits = [step for step in steps if step["mtu"]]
+            too_big += limits
             if outcome["ok"] and limits and arrival(steps) is None:
-                mtu = min(limits)
+                mtu = min(step["mtu"] for step in limits)
             elif not outcome["ok"] and not limits and timeout_s < self._patience_s / 2:
                 # A busy host or a random loss must not pass for a black hole.
                 timeout_s = self._patience_s / 2
             else:
                 break
-        return result
+        assert outcome is not None
+        self.notes += (
+            f"{s['node']} forwards at most {s['mtu']} bytes; its ICMP error makes TCP send less"
+            for s in too_big
+            if outcome["ok"] and s["node"] in self.sender.routers
+        )
+        return probed("full-size", plan, outcome, steps)
 
     # HTTP
 
@@ -427,14 +419,13 @@ class Prober:
             (result,) = await self._get(other, replace(connects[0], port=other.port))
             if result.exchange.failed:
                 url, answer = other, result
-                self._fails(1)
+                self._shares.append(1)
         self.probes.append(answer)
         return url
 
     async def _get(self, url: Destination, connect: Exchange) -> list[Probed]:
         sender = self.sender
-        host = join_host_port(url.host, url.port) if url.port else url.host
-        host = host.removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
+        host = with_port(url.host, url.port).removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
         lines = f"GET {url.path} HTTP/1.1", f"Host: {host}", "User-Agent: podwire-trace"
         opening = await sender.plan(connect.address, connect.port, udp=False)
         # It matches the client's first segment with data, and all that the server sends in return.

@@ -324,11 +324,6 @@ class Targets:
                 return all(each.get("reason") != "NewReplicaSetAvailable" for each in conditions)
         return False
 
-    async def namespaces_with(self, service: str) -> list[str]:
-        """Return the namespaces that have a Service of this name."""
-        services = (await self._api.list(SERVICES)).items
-        return [s["metadata"]["namespace"] for s in services if s["metadata"]["name"] == service]
-
     async def _slices(self, service: Object, version: int) -> Evidence:
         """Read a Service's EndpointSlices of one IP version."""
         selector = f"{SERVICE_NAME}={name_of(service)}"

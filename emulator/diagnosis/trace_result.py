@@ -30,14 +30,14 @@ class Traced:
     """An attempt and its diagnosis."""
 
     attempt: Attempt
-    probes: Sequence[Probed]
-    # The pods by the names of their network namespaces.
-    pods: Mapping[str, str]
-    finding: Finding | None
-    # The pod network's comments that a rule is shown without.
-    hidden_comments: str = ""
+    probes: Sequence[Probed] = ()
     # Injected faults that leave no step, and what was not tried.
     notes: Sequence[str] = ()
+    finding: Finding | None = None
+    # The pod network's comments that a rule is shown without.
+    hidden_comments: str = ""
+    # The pods by the names of their network namespaces.
+    pods: Mapping[str, str] = field(default_factory=dict)
     # After a delivery, it has only the machines that the probes passed.
     evidence: Evidence = field(default_factory=Evidence, repr=False)
 

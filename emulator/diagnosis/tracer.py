@@ -17,7 +17,7 @@ from podwire.emulator.diagnosis.core.causes import explain
 from podwire.emulator.diagnosis.core.explainers.service_failures import judged
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.objects import external_addresses
+from podwire.emulator.diagnosis.core.objects import external_addresses, services_named
 from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
@@ -37,11 +37,10 @@ from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Container, Iterator, Sequence
+    from collections.abc import AsyncIterator, Container, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.exchanges import Probed
     from podwire.emulator.diagnosis.targets import Target
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
@@ -53,6 +52,7 @@ SMALL_CLUSTER: Final = 16
 MAX_SUSPECTS: Final = 16
 # What daemons did because of the setting that is the cause.
 MAX_DECISIONS_SHOWN: Final = 2
+_SERVERS: Final = ("controlplane", "etcd")
 
 
 async def trace(
@@ -92,52 +92,43 @@ async def trace(
             f"FROM: {client.label} has no IPv{targets.version} address; "
             "a cluster with '--ip-family dual' has both families"
         )
-    attempt, reached = Attempt(client, wanted.destination), {client.node}
-    probes: Sequence[Probed] = ()
-    notes: list[str] = []
+    found, reached = Traced(Attempt(client, wanted.destination)), {client.node}
     if client.ip:
         options = _options(injector, status, timeout_s, insecure)
         async with Sender(status, transport, client) as sender:
             found = await _probe(prober := Prober(sender, targets, options), wanted)
             if not version and (lookup := found.attempt.lookup):
                 found = await _preferred(found, lookup.versions, prober, udp)
-        attempt, probes, notes = found.attempt, found.probes, [*found.notes]
         reached = {*sender.nodes, *sender.silent}
-    if client.ip and Traced(attempt, probes, {}, None).delivered:
-        evidence = await gather(api, _with_only(status, reached), transport)
-    else:
-        evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
-    attempt = await with_dns_reviews(attempt, evidence, status, transport)
+    evidence = await _evidence_for(found, reached, api, status, transport)
+    attempt = await with_dns_reviews(found.attempt, evidence, status, transport)
     # The failure of an Ingress controller's own attempt is the cause of its client's.
     used = (attempt.backend or attempt).client.ip
     evidence = evidence.of_version(version_of(used) if used else targets.version)
     evidence = await with_reasons(evidence, [attempt.backend or attempt], status, transport)
-    if not Traced(attempt, probes, {}, None).delivered:
+    if not found.delivered:
         _check_brackets(target, evidence)
-    probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
+    probes = [e._replace(exchange=judged(attempt, e.exchange, evidence)) for e in found.probes]
     exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
     attempt = replace(attempt, exchanges=exchanges)
-    pods = evidence.pod_names
-    finding = (
-        _without_address(attempt, evidence)
-        or explain(attempt.backend or attempt, evidence)
-        or symptoms.describe(attempt.backend or attempt, pods)
-    )
+    last = attempt.backend or attempt
+    finding = _without_address(attempt, evidence) or explain(last, evidence)
+    finding = finding or symptoms.describe(last, evidence.pod_names)
     finding = finding and await underlying(finding, evidence, status, transport)
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
-        await _check_that_it_exists(targets, wanted, attempt, finding)
-    if finding and finding == reasons.explain(attempt.backend or attempt, evidence, finding):
+        _check_that_it_exists(attempt, finding, evidence)
+    notes = [*dict.fromkeys(found.notes)]
+    if finding and finding == reasons.explain(last, evidence, finding):
         notes += finding.effects[:MAX_DECISIONS_SHOWN]
     notes += [each async for each in _unseen_faults(injector, attempt)]
-    notes += _smaller_mtus(attempt)
     notes += (each.cause for each in check_addon_policies(evidence))
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
-    return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
+    return Traced(attempt, probes, notes, finding, hidden, evidence.pod_names, evidence)
 
 
 async def _probe(prober: Prober, wanted: Target) -> Traced:
     attempt = await with_backend(prober, wanted, await prober.attempt(wanted))
-    return Traced(attempt, prober.probes, {}, None, notes=prober.notes)
+    return Traced(attempt, prober.probes, prober.notes)
 
 
 async def _preferred(first: Traced, versions: Sequence[int], like: Prober, udp: bool) -> Traced:
@@ -156,20 +147,18 @@ async def _preferred(first: Traced, versions: Sequence[int], like: Prober, udp: 
     return replace(first, notes=[*first.notes, note])
 
 
-async def _evidence_of_failure(
-    api: RestClient,
-    status: ClusterStatus,
-    transport: Connector,
-    attempt: Attempt,
-    reached: set[str],
+async def _evidence_for(
+    found: Traced, reached: set[str], api: RestClient, status: ClusterStatus, transport: Connector
 ) -> Evidence:
-    """Read a small cluster whole; of a large one, the machines that can be responsible."""
+    """Read the reached machines; after a failure also the suspects, or a small cluster whole."""
+    if found.delivered:
+        return await gather(api, _with_only(status, reached), transport)
     machines = machines_of(status)
     if len(machines) <= SMALL_CLUSTER:
         return await gather(api, status, transport)
     names = reached | {each["name"] for each in machines if why_down(each)}
     evidence = await gather(api, _with_only(status, names), transport)
-    if more := suspects(attempt, evidence)[:MAX_SUSPECTS]:
+    if more := suspects(found.attempt, evidence)[:MAX_SUSPECTS]:
         inspected = _with_only(status, {*names, *more})
         evidence = await gather(api, inspected, transport, known=evidence.nodes)
     return evidence
@@ -244,12 +233,10 @@ def _check_brackets(target: str, evidence: Evidence) -> None:
         )
 
 
-async def _check_that_it_exists(
-    targets: Targets, wanted: Target, attempt: Attempt, finding: Finding | None
-) -> None:
+def _check_that_it_exists(attempt: Attempt, finding: Finding | None, evidence: Evidence) -> None:
     """Raise UsageError if a name that does not resolve matches no object either."""
-    name, namespace = wanted.destination.host, attempt.client.namespace
-    if wanted.destination.kind or await targets.namespaces_with(name.partition(".")[0]):
+    name, namespace = attempt.destination.host, attempt.client.namespace
+    if attempt.destination.kind or services_named(name.partition(".")[0], evidence):
         return
     if attempt.lookup and attempt.lookup.error not in ("NXDOMAIN", "NODATA", "SERVFAIL", "REFUSED"):
         return  # no server has said that it does not exist
@@ -261,13 +248,6 @@ async def _check_that_it_exists(
     )
 
 
-def _smaller_mtus(attempt: Attempt) -> Iterator[str]:
-    """Describe the routers at which path MTU discovery succeeded."""
-    if not any(each.failed for each in attempt.exchanges):
-        for router, mtu in attempt.mtus:
-            yield f"{router} forwards at most {mtu} bytes; its ICMP error makes TCP send less"
-
-
 async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:
     """Describe the injected faults that leave no step in a trace."""
     connects = [each for each in attempt.exchanges if each.purpose == "connect"]
@@ -277,10 +257,7 @@ async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[
         if link.impairment.loss < 100:
             yield f"{link} ({suggest('heal')})"
     for fault in injector.faults():
-        if isinstance(fault, ProcessFault):
-            if fault.program:
-                yield f"{fault} ({suggest('heal')})"
-            elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
-                yield fault.with_remedy()
-        elif isinstance(fault, Incident):
+        if isinstance(fault, Incident) or (isinstance(fault, ProcessFault) and fault.program):
             yield f"{fault} ({suggest('heal')})"
+        elif isinstance(fault, ProcessFault) and (fault.kind == SLOW or fault.machine in _SERVERS):
+            yield fault.with_remedy()

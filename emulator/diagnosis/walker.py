@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
@@ -145,22 +145,15 @@ class _Walker:
                     paths += () if records else alternatives
             active = [*sorted({turn.path for each in turns.values() for turn in each})]
             active, started = [*active, *range(started, len(paths))], len(paths)
-        await asyncio.gather(*(self._call(name, walks, [], records) for name in walks))
+        await asyncio.gather(*(self._take(name, [], walks, records) for name in walks))
         return paths
 
     async def _take(
         self, name: str, turns: list[Turn], walks: dict[str, int], records: bool
     ) -> list[Report | None]:
-        found: list[Report | None] = []
-        for at in range(0, len(turns), MAX_TURNS):
-            some = turns[at : at + MAX_TURNS]
-            reports = await self._call(name, walks, some, records)
-            found += [Report(*each) for each in reports] or [None] * len(some)
-        return found
-
-    async def _call(
-        self, name: str, walks: dict[str, int], turns: list[Turn], records: bool
-    ) -> Sequence[Sequence[Any]]:
-        found = await self._ask(name, lambda node: node.walk(walks[name], turns, records=records))
+        """Have a machine take turns; without any, it ends its walk."""
+        some, rest = turns[:MAX_TURNS], turns[MAX_TURNS:]
+        found = await self._ask(name, lambda node: node.walk(walks[name], some, records=records))
         walks[name], reports = found or (0, ())
-        return reports
+        own: list[Report | None] = [Report(*each) for each in reports] or [None] * len(some)
+        return [*own, *(await self._take(name, rest, walks, records) if rest else ())]

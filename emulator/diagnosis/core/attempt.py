@@ -134,8 +134,6 @@ class Attempt:
     lost: int = 0
     losses: tuple[Exchange, ...] = ()
     routers: frozenset[str] = frozenset()
-    # The routers that rejected a full-size packet, each with the MTU that it reported.
-    mtus: tuple[tuple[str, int], ...] = ()
     # The names of the machines' network interfaces.
     nics: frozenset[str] = frozenset([NIC])
     # What each DNS pod would answer to the lookup.

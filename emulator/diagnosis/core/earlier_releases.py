@@ -29,8 +29,8 @@ _NOTE: Final = "(?:^link_broken: |ARP reply, |neighbor advertisement, |^[^#]* de
 
 
 def completed_step(step: Step, network: str) -> Step:
-    """Return a step with all fields; one that has only text stays as it is."""
-    if "origin" in step.keys() or not step.get("event"):  # noqa: SIM118 - mypy would narrow it
+    """Return a step with all fields."""
+    if "origin" in step.keys():  # noqa: SIM118 - mypy would narrow it
         return step
     detail, rule = step["detail"], step["rule"]
     origins = (origin for pattern, origin in _ORIGINS if re.search(pattern, detail))

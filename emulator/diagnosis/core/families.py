@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
-from podwire.emulator.kube.client.meta import pod_ips, service_versions
+from podwire.emulator.kube.client.meta import key_of, pod_ips, service_key_of, service_versions
 from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
@@ -48,11 +48,10 @@ def objects_in(
     if not objects:
         return objects
     services = objects.get("Service", ())
-    of_both = {_key(each, each["metadata"]["name"]) for each in services if _has_both(each)}
+    of_both = {key_of(each) for each in services if len(service_versions(each)) > 1}
 
     def is_other(piece: Object) -> bool:
-        service = (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name", "")
-        return _key(piece, service) in of_both and piece.get("addressType") != f"IPv{version}"
+        return service_key_of(piece) in of_both and piece.get("addressType") != f"IPv{version}"
 
     return {
         **objects,
@@ -60,14 +59,6 @@ def objects_in(
         "Service": [service_in(each, version) for each in services],
         "EndpointSlice": [each for each in objects.get("EndpointSlice", ()) if not is_other(each)],
     }
-
-
-def _key(obj: Object, name: str) -> tuple[str, str]:
-    return obj["metadata"].get("namespace", ""), name
-
-
-def _has_both(service: Object) -> bool:
-    return len(service_versions(service)) > 1
 
 
 def pod_in(pod: Object, version: int) -> Object:
@@ -79,7 +70,7 @@ def pod_in(pod: Object, version: int) -> Object:
 
 def service_in(service: Object, version: int) -> Object:
     """Return a dual-stack Service with the addresses of one version, and any other unchanged."""
-    if not _has_both(service):
+    if len(service_versions(service)) == 1:
         return service
     spec = {**service["spec"]}
     if spec.get("clusterIP") != "None" and (own := only(spec.get("clusterIPs") or (), version)):

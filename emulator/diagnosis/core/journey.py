@@ -34,8 +34,7 @@ class Journey(NamedTuple):
 
 def journey_of(exchange: Exchange) -> Journey:
     """Return the way of an exchange's packets."""
-    # Nodes that an earlier release started report only text.
-    steps = _without_bystanders([step for step in exchange.steps if step.get("event")])
+    steps = _without_bystanders(exchange.steps)
     errors = _distinct([step for step in steps if step["direction"] == "error"])
     steps = _distinct([step for step in steps if step["direction"] != "error"])
     drop = next((step for step in steps if step["event"] == "drop"), None)

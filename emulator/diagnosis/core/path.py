@@ -358,8 +358,7 @@ def _policy_of(step: Step) -> str:
 
 
 def _machines(steps: Sequence[Step]) -> list[str]:
-    names = [step["node"] for step in steps]
-    return [name for index, name in enumerate(names) if not index or names[index - 1] != name]
+    return [name for name, _ in itertools.groupby(step["node"] for step in steps)]
 
 
 def _packet(header: Header) -> str:
