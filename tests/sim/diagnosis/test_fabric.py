@@ -98,7 +98,7 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
         for router, script, kind, fact, traced in (
             ("tor-0", "iptables -A FORWARD -p udp -j DROP", "firewall-drop", "port 8472", False),
             ("tor-0", "ip link set eth1 mtu 1300", "mtu", "tor-0's eth1 has MTU 1300", False),
-            ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "discards", True),
+            ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "blackhole", True),
             ("spine-0", "sysctl -w net.ipv4.ip_forward=0", "not-forwarding", "spine-0", True),
             ("tor-1", "systemctl stop bird", "daemon-stopped", "tor-1's bird", True),
             ("tor-0", "birdc disable spine_0", "session-down", "disabled with birdc", False),
