@@ -59,7 +59,7 @@ async def findings_of(
     """Return the findings and notes of one look: check the state, and follow flows through it."""
     lost = outcomes.losses(await walk(status, transport, planned_flows(evidence)), evidence)
     if lost:
-        evidence = await with_reasons(evidence, (each.attempt for each in lost), status, transport)
+        evidence = await with_reasons(evidence, lost, status, transport)
     return outcomes.with_outcomes(lost, evidence)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core import causes, symptoms
@@ -37,16 +37,9 @@ MAX_LOSSES: Final = 48
 _INTENDED: Final = (FindingKind.SOURCE_RANGES, FindingKind.PINGS_IGNORED)
 
 
-class Loss(NamedTuple):
-    """One of the flows that fail in the same way, and the share of its connections that do."""
-
-    attempt: Attempt
-    share: float
-
-
-def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Loss]:
+def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Attempt]:
     """Return one example of each way of failing, except where a policy works as written."""
-    found: dict[object, Loss] = {}
+    found: dict[object, Attempt] = {}
     for failure in failures:
         view = evidence.of_version(version_of(failure.flow.address))
         pod = view.pods_by_address.get(failure.flow.address)
@@ -59,7 +52,7 @@ def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Loss]:
                 continue
             attempt = _attempt(failure, exchange, view)
             if not is_intended(attempt, view):
-                found[way] = Loss(attempt, failure.share)
+                found[way] = attempt
     return [*found.values()]
 
 
@@ -76,7 +69,7 @@ def _way_of_failing(exchange: Exchange) -> object:
 
 
 def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
-    flow, topology = failure.flow, evidence.topology
+    flow = failure.flow
     client = Client(flow.node, flow.node, flow.source)
     if pod := evidence.pods_by_address.get(flow.source):
         client = Client(label(pod), flow.node, flow.source, name_of(pod), namespace_of(pod))
@@ -86,37 +79,30 @@ def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attemp
     if obj is not None:
         kind = "Service" if frontend else "Pod"
         target = target._replace(kind=kind, name=name_of(obj), namespace=namespace_of(obj))
-    return Attempt(
-        client,
-        target,
-        exchanges=(exchange,),
-        routers=frozenset(each.name for each in topology.of_kind("router")),
-        nics=frozenset(nic.name for each in topology.machines for nic in each.interfaces),
-    )
+    return Attempt(client, target, exchanges=(exchange,), share=failure.share)
 
 
-def with_outcomes(lost: Iterable[Loss], evidence: Evidence) -> list[Finding]:
+def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:
     """Return the findings of the checks, and the causes of losses that are not among them."""
     found = causes.examine(evidence)
     unexplained: dict[tuple[str, str], Finding] = {}
     explained: set[tuple[str, str]] = set()
-    for loss in lost:
-        attempt = loss.attempt
+    for attempt in lost:
         view = evidence.of_version(version_of(attempt.client.ip))
         end = journey_of(attempt.exchanges[0]).end
         place = (end["node"], end["reason"]) if end else (attempt.client.node, "")
         cause = causes.explain(attempt, view)
         if cause is None or cause.depth is Depth.UNKNOWN:
-            unexplained.setdefault(place, _unexplained(loss, place[0], view))
+            unexplained.setdefault(place, _unexplained(attempt, place[0], view))
             continue
         explained.add(place)
         if cause.kind == FindingKind.POLICY_SERVICE_PORT:
             cause = replace(cause, kind=FindingKind.POLICY_PORT)
         cause = _as_obstacle(cause, attempt, view)
-        same = next((each for each in found if _is_same(cause, each)), None)
+        same = next((each for each in found if _marks(cause) & _marks(each)), None)
         if same is None:
             cause = replace(cause, is_note=cause.is_note or _is_valid(cause, attempt))
-            same = with_effect(cause, f"{_what_fails(loss)}.")
+            same = with_effect(cause, f"{_what_fails(attempt)}.")
             found.append(same)
         found = _with_consequences(same, found, attempt, view)
     found += (each for place, each in unexplained.items() if place not in explained)
@@ -169,29 +155,27 @@ def _is_valid(cause: Finding, attempt: Attempt) -> bool:
     return is_filtered_ping or cause.kind in _INTENDED
 
 
-def _is_same(cause: Finding, other: Finding) -> bool:
-    """Whether two findings describe one fault, perhaps for different flows."""
-    return not _marks(cause).isdisjoint(_marks(other))
-
-
 def _marks(finding: Finding) -> set[object]:
+    """Return values of which the findings about one fault share at least one."""
     return {finding.problem, finding.remedy, (finding.kind, finding.subject)}
 
 
-def _what_fails(loss: Loss) -> str:
-    client, target = loss.attempt.client, loss.attempt.destination
-    which = "Connections" if loss.share > 0.995 else f"About {loss.share:.0%} of the connections"
+def _what_fails(attempt: Attempt) -> str:
+    client, target = attempt.client, attempt.destination
+    which = (
+        "Connections" if attempt.share > 0.995 else f"About {attempt.share:.0%} of the connections"
+    )
     name = f"{target.kind} {target.name} ({target.label})" if target.kind else target.label
     return f"{which.replace('%', ' %')} from {client.label} to {name} fail"
 
 
-def _unexplained(loss: Loss, node: str, evidence: Evidence) -> Finding:
-    client, target = loss.attempt.client, loss.attempt.destination
-    seen = symptoms.last_hop(loss.attempt.exchanges[0], evidence.pod_names)
+def _unexplained(attempt: Attempt, node: str, evidence: Evidence) -> Finding:
+    client, target = attempt.client, attempt.destination
+    seen = symptoms.last_hop(attempt.exchanges[0], evidence.pod_names)
     options = ["-v", *(("--udp",) if target.protocol == "udp" else ())]
     options += ("-n", client.namespace) if client.namespace != "default" else ()
     trace = suggest("trace", *options, client.pod or client.node, target.label)
-    cause = f"{_what_fails(loss)} for an unknown reason; {seen}"
+    cause = f"{_what_fails(attempt)} for an unknown reason; {seen}"
     return about_machine(
         FindingKind.TRAFFIC_LOST, Depth.UNKNOWN, node, cause, f"See each step: {trace}"
     )

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Depth
     from podwire.emulator.host.control.node_state import Device, NamespaceState
-    from podwire.emulator.net.topology import Interface
 
 
 @dataclass(frozen=True)
@@ -121,9 +120,3 @@ def is_router(evidence: Evidence, name: str) -> bool:
     """Whether a machine is a router."""
     machine = evidence.topology.by_name.get(name)
     return machine is not None and machine.kind == "router"
-
-
-def nics_of(evidence: Evidence, name: str) -> dict[str, Interface]:
-    """Return a machine's interfaces as the cluster file configures them, by name."""
-    machine = evidence.topology.by_name.get(name)
-    return {each.name: each for each in machine.interfaces} if machine else {}

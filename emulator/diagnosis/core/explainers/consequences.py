@@ -9,7 +9,7 @@ from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.core.objects import selected_pods, subject
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.places import machine_with
-from podwire.emulator.diagnosis.core.reach import obstacles, why_unreachable
+from podwire.emulator.diagnosis.core.reach import why_unreachable
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.kube.apimachinery.objects import is_true
@@ -40,10 +40,6 @@ def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the obstacle between the client's node and the node of an unreachable target."""
-    target = attempt.destination
-    if target.kind == "Pod" and not attempt.exchanges:
-        key = target.namespace, target.name
-        return next((each.finding for each in obstacles(evidence) if key in each.pods), None)
     for exchange in attempt.exchanges:
         if exchange.purpose == "connect" and exchange.result in ("timeout", "unreachable"):
             far = machine_with(evidence, exchange.endpoint or exchange.address)
