@@ -17,9 +17,10 @@ from podwire.emulator.diagnosis.core.causes import explain
 from podwire.emulator.diagnosis.core.explainers.service_failures import judged
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.objects import external_addresses, services_named
+from podwire.emulator.diagnosis.core.objects import services_named
 from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
+from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects
 from podwire.emulator.diagnosis.daemons import with_reasons
@@ -222,11 +223,7 @@ def _check_brackets(target: str, evidence: Evidence) -> None:
     whole, meant = address_or_none(target), address_or_none(head)
     if whole is None or meant is None or not is_port(port):
         return
-    known = {*evidence.owners, *evidence.pods_by_address}
-    known.update(map(format_ip, evidence.topology.by_address))
-    for service in evidence.all("Service"):
-        known.update((service["spec"].get("clusterIP") or "", *external_addresses(service)))
-    if format_ip(meant) in known and format_ip(whole) not in known:
+    if is_unused(format_ip(whole), evidence) and not is_unused(format_ip(meant), evidence):
         raise UsageError(
             f"TO: nothing has the address {target}; for port {port} of {head}, "
             f"write '[{head}]:{port}'"

@@ -10,7 +10,7 @@ from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, about_
 from podwire.emulator.diagnosis.core.journey import ROOT
 from podwire.emulator.diagnosis.core.objects import label, machine_of, subject
 from podwire.emulator.diagnosis.core.obstacle import words
-from podwire.emulator.net.addr import Prefix, parse_address
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -109,11 +109,6 @@ def machine_with(evidence: Evidence, address: str) -> str:
         return machine.name
     pod = evidence.pods_by_address.get(address)
     return machine_of(pod["spec"].get("nodeName", ""), evidence) if pod else ""
-
-
-def is_in(address: str, prefix: str) -> bool:
-    """Whether an address is in a range, which may be ""."""
-    return bool(prefix) and parse_address(address) in Prefix.parse_any(prefix)
 
 
 def is_router(evidence: Evidence, name: str) -> bool:

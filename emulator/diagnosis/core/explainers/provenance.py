@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.diagnosis.core.datapath import foreign_rules
 from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
 from podwire.emulator.diagnosis.core.finding import as_clause
-from podwire.emulator.diagnosis.core.places import is_in, is_router, place_with
+from podwire.emulator.diagnosis.core.places import is_router, place_with
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.routing.deviations import (
     describe,
@@ -17,6 +17,7 @@ from podwire.emulator.diagnosis.core.routing.deviations import (
     key_of,
     obstacle_for,
 )
+from podwire.emulator.diagnosis.core.services.addresses import is_within
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -148,7 +149,7 @@ def _routing(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     is_static = machine and machine.kind == "router" and not machine.speaks_bgp
     if kind == "foreign-route" and (is_static or deviation.get("table") not in ("main", "local")):
         return _Guilt.NONE  # the router's configuration, or the matter of an ip rule
-    if loss.reason == "martian" and place == loss.place and is_in(loss.source, prefix):
+    if loss.reason == "martian" and place == loss.place and is_within(loss.source, prefix):
         return _Guilt.CERTAIN if kind != "foreign-rule" else _Guilt.LIKELY
     for step, address in loss.lookups_at(place):
         route = step["route"]
@@ -161,13 +162,13 @@ def _routing(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
         else:
             is_local = kind == "foreign-address" and route["type"] == "local"
             is_taken = is_local or route["dst"] == prefix
-        if is_taken and is_in(address, prefix):
+        if is_taken and is_within(address, prefix):
             return _Guilt.POSSIBLE if loss.has_reached(address, step) else _Guilt.LIKELY
     if kind in ("foreign-route", "foreign-address") and prefix in loss.learned:
         return _Guilt.POSSIBLE
     # Kernels also look up a packet's source and next hop, and sockets their destination.
     is_checked = loss.reason in ("neigh_failed", "not-sent") or loss.depends_on_rules
-    return _Guilt(is_checked and any(is_in(each, prefix) for each in loss.addresses))
+    return _Guilt(is_checked and any(is_within(each, prefix) for each in loss.addresses))
 
 
 def _rules(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:

@@ -19,11 +19,12 @@ from podwire.emulator.diagnosis.core.objects import (
     selected_pods,
     subject,
 )
+from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.services.endpoints import set_protocol
 from podwire.emulator.diagnosis.core.services.sockets import serves
 from podwire.emulator.kube.apimachinery.hostports import host_ports
 from podwire.emulator.kube.apimachinery.objects import items, name_of
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import Prefix, address_or_none, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -42,7 +43,7 @@ class Frontend(NamedTuple):
 
 def is_within(ip: str, cidr: str) -> bool:
     """Whether an address is in a range, which may be ""."""
-    return bool(cidr) and ipaddress.ip_address(ip) in ipaddress.ip_network(cidr.strip(), False)
+    return bool(cidr) and address_or_none(ip) in Prefix.parse_any(cidr.strip(), strict=False)
 
 
 def is_outside(client: Client, evidence: Evidence) -> bool:
@@ -185,13 +186,7 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
 
 def is_unused(ip: str, evidence: Evidence) -> bool:
     """Whether no pod, machine or Service has an address."""
-    machines = evidence.topology.machines
-    return not (
-        ip in evidence.owners
-        or ip in evidence.pods_by_address
-        or services_at(ip, evidence)
-        or any(format_ip(own) == ip for each in machines for own in each.addresses)
-    )
+    return not (machine_with(evidence, ip) or services_at(ip, evidence))
 
 
 def unused_address(ip: str, evidence: Evidence) -> Finding | None:
