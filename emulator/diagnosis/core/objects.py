@@ -18,6 +18,7 @@ from podwire.emulator.diagnosis.core.selectors import (
 )
 from podwire.emulator.kube import counterfactuals
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -197,11 +198,7 @@ def is_headless(service: Object) -> bool:
 
 def external_addresses(service: Object) -> list[str]:
     """Return a Service's load balancer addresses and external IPs."""
-    balanced = items(service, "status", "loadBalancer", "ingress")
-    return [
-        *(each["ip"] for each in balanced if "ip" in each),
-        *items(service, "spec", "externalIPs"),
-    ]
+    return [*addresses_of(service), *items(service, "spec", "externalIPs")]
 
 
 def _slices(evidence: Evidence) -> Entries:

@@ -14,8 +14,11 @@ from podwire.emulator.diagnosis.core.finding import (
     about_machine,
     causing,
 )
+from podwire.emulator.diagnosis.core.objects import last_warning
 from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, pod_ips
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -92,18 +95,11 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the nodes on which the network plugin fails to connect new pods."""
     waiting: dict[tuple[str, bool], dict[tuple[str, str], str]] = {}
-    for event in evidence.all("Event"):
-        if event.get("reason") != "FailedCreatePodSandBox":
-            continue
-        target = event.get("involvedObject", {})
-        key = target.get("namespace", ""), target.get("name", "")
-        pod = evidence.get("Pod", key[1], key[0])
-        if pod is None or pod["metadata"].get("uid") != target.get("uid"):
-            continue
-        if not pod.get("status", {}).get("podIP") and not pod["metadata"].get("deletionTimestamp"):
-            message = " ".join(event.get("message", "").split())
+    for pod in (each for each in evidence.all("Pod") if not pod_ips(each)):
+        message = " ".join(last_warning(pod, evidence, "FailedCreatePodSandBox").split())
+        if message and not is_deleting(pod):
             group = pod["spec"].get("nodeName", ""), bool(_EXHAUSTED.search(message))
-            waiting.setdefault(group, {})[key] = message
+            waiting.setdefault(group, {})[namespace_of(pod), name_of(pod)] = message
     for (node, is_full), pods in waiting.items():
         (namespace, first), message = min(pods.items())
         names = listed([name for _, name in pods], "pods")

@@ -55,6 +55,7 @@ from podwire.emulator.diagnosis.core.services.sockets import (
     server_ports,
     serves,
 )
+from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import service_versions
 
@@ -94,10 +95,6 @@ def why_no_endpoints(
         problems = filter(None, (why_not_ready(pod, evidence) for pod in active or pods))
         first = min(problems, key=lambda each: each.kind in TRANSIENT)
     return with_effect(causing(first, effect), effect)
-
-
-def _pairs(labels: Object) -> str:
-    return ",".join(f"{key}={value}" for key, value in labels.items())
 
 
 def _no_selector(service: Object, port: Object | None, evidence: Evidence) -> Finding:
@@ -171,7 +168,7 @@ def _why_no_pods(kind: str, workload: Object, evidence: Evidence) -> Finding:
 
 def _no_match(service: Object, evidence: Evidence) -> Finding:
     selector, namespace = service["spec"]["selector"], namespace_of(service)
-    cause = f"Service {label(service)} selects {_pairs(selector)}, but "
+    cause = f"Service {label(service)} selects {format_labels(selector)}, but "
     others = selected("Pod", ANY_NAMESPACE, {"matchLabels": selector}, evidence)
     if other := next((pod for pod in others if not has_finished(pod)), None):
         there = namespace_of(other)
@@ -181,7 +178,7 @@ def _no_match(service: Object, evidence: Evidence) -> Finding:
         return about_service(FindingKind.SELECTOR_NAMESPACE, service, cause, remedy)
     cause += "no pod matches"
     if meant := _namesakes(service, evidence) or _near_misses(service, evidence):
-        cause += f"; {name_of(meant[0][1])} has {_pairs(pod_labels(meant[0][1]))}"
+        cause += f"; {name_of(meant[0][1])} has {format_labels(pod_labels(meant[0][1]))}"
     remedy = _correct_selector(service, meant, evidence)
     return about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy)
 
@@ -229,7 +226,7 @@ def why_endpoint_closed(
     ip, number, protocol = endpoint.ip, endpoint.port, protocol_of(port)
     if (found := why_closed(ip, number, protocol, evidence)).kind != FindingKind.NO_LISTENER:
         return found
-    selector = _pairs(service["spec"].get("selector") or {})
+    selector = service["spec"].get("selector") and format_labels(service["spec"]["selector"])
     by = f"selector {selector}, targetPort {port.get('targetPort')}" if selector else "no selector"
     cause = (
         f"Service {label(service)} ({by}) sends to {protocol.upper()} port {number}, "

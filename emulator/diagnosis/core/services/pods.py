@@ -17,8 +17,8 @@ from podwire.emulator.diagnosis.core.objects import (
     subject,
 )
 from podwire.emulator.diagnosis.core.services.sockets import wrong_family
-from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.client.meta import key_of, pod_ips
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
+from podwire.emulator.kube.client.meta import is_deleting, key_of, pod_ips
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -40,8 +40,7 @@ _Problem = tuple[FindingKind, str, str]
 
 def is_ready(pod: Object) -> bool:
     """Whether a pod is ready and not terminating."""
-    is_terminating = "deletionTimestamp" in pod["metadata"]
-    return condition(pod, "Ready").get("status") == "True" and not is_terminating
+    return is_true(pod, "Ready") and not is_deleting(pod)
 
 
 def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
@@ -249,10 +248,10 @@ def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | Non
 
 
 def _gate_problem(pod: Object) -> _Problem | None:
-    if condition(pod, "ContainersReady").get("status") == "True":
+    if is_true(pod, "ContainersReady"):
         for gate in items(pod, "spec", "readinessGates"):
             name = gate["conditionType"]
-            if condition(pod, name).get("status") != "True":
+            if not is_true(pod, name):
                 text = f"is not ready: its readiness gate {name} is not True"
                 remedy = "Set the condition in the pod's status, or remove the gate"
                 return FindingKind.POD_GATE, text, remedy
