@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns.core import COREFILE, NAMESPACE
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.dns import clients, server
 from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
 from podwire.emulator.diagnosis.daemons import ask_machine
@@ -88,9 +89,9 @@ def _config_map(pod: Object, evidence: Evidence) -> Object | None:
 def _attributed(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Attempt:
     """Add the replica and the plugin that answered to the lookup of an attempt."""
     pods = evidence.of_version(evidence.versions[0]).pods_by_address
-    queries = (each for each in attempt.exchanges if each.purpose == "lookup" and not each.failed)
+    queries = (each for each in attempt.made_for("lookup") if not each.failed)
     reached = [name_of(pods[each.endpoint]) for each in queries if each.endpoint in pods]
-    is_answered = lookup.error not in ("timeout", "unreachable")
+    is_answered = lookup.error not in UNANSWERED
     # The resolver's own queries may have reached another replica than the traced one.
     for name in (*reached, *attempt.dns_reviews) if reached or is_answered else ():
         answer = dig(attempt.dns_reviews.get(name), "answer")

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Attempt, Lookup
 from podwire.emulator.diagnosis.core.choices import (
     LOSS_PROBES,
     further_probes,
@@ -58,7 +58,6 @@ DNS_QUESTION: Final = "kubernetes.default.svc.cluster.local"
 DNS_START_POLLS: Final = 60
 DNS_RULES_POLLS: Final = 8
 DNS_POLL_S: Final = 0.25
-_UNANSWERED: Final = ("timeout", "unreachable")
 
 
 class Options(NamedTuple):
@@ -164,7 +163,7 @@ class Prober:
             error = "" if target.addresses else "NXDOMAIN"
             return Lookup(target.name, "api", target.addresses, error=error)
         for _ in range(DNS_START_POLLS):
-            if found["error"] not in _UNANSWERED or not await self.targets.is_dns_starting():
+            if found["error"] not in UNANSWERED or not await self.targets.is_dns_starting():
                 break
             await asyncio.sleep(DNS_POLL_S)
             found = await resolve(DNS_POLL_S) or found
@@ -210,7 +209,7 @@ class Prober:
                 found = await resolve(self.options.timeout_s or LOOKUP_TIMEOUT_S) or found
                 if found["error"] != "timeout":
                     break
-        is_answered = found["error"] not in _UNANSWERED
+        is_answered = found["error"] not in UNANSWERED
         if is_answered and all(each.exchange.failed for each in queries):
             by_server = await self._query(found, LOSS_PROBES, self._timeout_s + found["duration_s"])
             queries = [*chain(*by_server)]
@@ -232,7 +231,7 @@ class Prober:
         outcomes = [first]
         for _ in range(count):
             found = await resolve(self._timeout_s)
-            if found is None or found["error"] in _UNANSWERED:
+            if found is None or found["error"] in UNANSWERED:
                 break
             outcomes.append(found)
         failed = [each for each in outcomes if each["error"]]

@@ -116,7 +116,7 @@ class Traced:
     def measurements(self) -> str:
         """The latency, the endpoints, the failures and the loss in parentheses, or ""."""
         attempt, last = self.attempt, self.attempt.backend or self.attempt
-        connects = [each for each in last.exchanges if each.purpose == "connect"]
+        connects = last.made_for("connect")
         times = [each.round_trip_s for each in connects if each.round_trip_s is not None]
         # A probe can be lost before the Service has chosen its endpoint.
         balanced = {each.address for each in connects if each.endpoint != each.address}

@@ -116,7 +116,7 @@ async def trace(
     finding = _without_address(attempt, evidence) or explain(last, evidence)
     finding = finding or symptoms.describe(last, evidence.pod_names)
     finding = finding and await underlying(finding, evidence, status, transport)
-    if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
+    if client.ip and not attempt.made_for("connect"):
         _check_that_it_exists(attempt, finding, evidence)
     notes = [*dict.fromkeys(found.notes)]
     if finding and finding == reasons.explain(last, evidence, finding):
@@ -247,7 +247,7 @@ def _check_that_it_exists(attempt: Attempt, finding: Finding | None, evidence: E
 
 async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:
     """Describe the injected faults that leave no step in a trace."""
-    connects = [each for each in attempt.exchanges if each.purpose == "connect"]
+    connects = attempt.made_for("connect")
     nodes = (step["node"] for each in connects for step in each.steps)
     ends = {attempt.client.ip, *(ip for each in connects for ip in (each.address, each.endpoint))}
     for link in (await injector.state()).on_path(nodes, ends):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.emulator.diagnosis.core.families import only
 from podwire.emulator.net.topology import NIC
@@ -19,6 +19,8 @@ Purpose = Literal["lookup", "connect", "full-size", "request"]
 Result = Literal[
     "ok", "timeout", "refused", "unreachable", "not-sent", "tls-error", "http-error", "no-reply"
 ]
+# The results of a probe, and the errors of a lookup, to which no server has responded.
+UNANSWERED: Final = ("timeout", "unreachable")
 
 
 class Client(NamedTuple):
@@ -142,6 +144,10 @@ class Attempt:
     share: float = 0.0
     # The failed attempt of an Ingress controller to reach its backend for this client.
     backend: Attempt | None = None
+
+    def made_for(self, purpose: Purpose) -> tuple[Exchange, ...]:
+        """Return the exchanges that have a purpose."""
+        return tuple(each for each in self.exchanges if each.purpose == purpose)
 
 
 class Flow(NamedTuple):

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import reasons
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.datapath.anomalies import explain_anomaly
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
@@ -43,18 +44,14 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
 
 
-_SILENT: Final = ("timeout", "unreachable")
-
-
 def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
     lookup = attempt.lookup
-    if lookup and lookup.error in _SILENT and lookup.servers:
+    if lookup and lookup.error in UNANSWERED and lookup.servers:
         # The name server may have another IP version than the target.
         version = version_of(lookup.servers[0])
         if version != evidence.version and version in evidence.versions:
-            queries = tuple(each for each in attempt.exchanges if each.purpose == "lookup")
             client = attempt.client.of_version(version)
-            attempt = replace(attempt, client=client, exchanges=queries)
+            attempt = replace(attempt, client=client, exchanges=attempt.made_for("lookup"))
             evidence = evidence.of_version(version)
     return explain_lookup(attempt, evidence, explain)
 

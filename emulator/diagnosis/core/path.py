@@ -83,8 +83,7 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
     ``pods`` has the names of pods by their network namespaces.
     """
     probes = [each for each in attempt.exchanges if each.purpose != "lookup"]
-    queries = [each for each in attempt.exchanges if each.purpose == "lookup"]
-    stages = []
+    queries, stages = attempt.made_for("lookup"), []
     if attempt.lookup is not None:
         stages.append(_lookup(attempt, attempt.lookup, queries))
         lost = [each for each in queries if each.failed]

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.attempt import Attempt, Destination
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
 from podwire.emulator.diagnosis.core.exchanges import arrival
 from podwire.emulator.diagnosis.core.finding import (
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 # A lookup is slow if it takes this long, and much longer than the connection's round trip.
 SLOW_S: Final = 0.5
 SLOW_ROUND_TRIPS: Final = 20
-_SILENT: Final = ("timeout", "unreachable")
 
 
 def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> Finding | None:
@@ -49,7 +48,7 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
         found = server.why_wrong(attempt.dns_reviews, evidence) or case.wrong_address(has_failed)
         return found if found or has_failed or attempt.lost else case.slowness()
     found = case.failure() or case.unknown()
-    if has_failed and lookup.error in _SILENT:
+    if has_failed and lookup.error in UNANSWERED:
         # The Service's address was tried too.  What breaks both is best shown by the connection.
         other = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
         if other is not None and _is_root(other, found, attempt.client.pod):
@@ -92,7 +91,7 @@ class _Case:
         name = self._name = names.parse_name(lookup.name, client.namespace, evidence)
         self._service = evidence.get("Service", name.service, name.namespace) if name else None
         self._server = server.service_at(lookup.servers[0], evidence) if lookup.servers else None
-        self._query = next((each for each in attempt.exchanges if each.purpose == "lookup"), None)
+        self._query = next(iter(attempt.made_for("lookup")), None)
         answers = (each["answer"] for each in attempt.dns_reviews.values())
         self._answer = next(filter(None, answers), None)
 
@@ -107,7 +106,7 @@ class _Case:
             return found
         # If the server answers other queries, it is waiting for its upstream.
         is_lost = self._query is not None and self._query.failed and not self._is_unanswered()
-        if lookup.error in _SILENT and is_lost:
+        if lookup.error in UNANSWERED and is_lost:
             return None
         if self._name is None:
             return names.why_not_external(lookup, self._answer, evidence)
@@ -126,7 +125,7 @@ class _Case:
     def _resolver_problem(self) -> Finding | None:
         """Return the reason why the queries reach no server that knows Services."""
         lookup, evidence, pod = self._lookup, self._evidence, self._pod
-        is_silent = lookup.error in _SILENT
+        is_silent = lookup.error in UNANSWERED
         if pod is not None:
             if self._service is not None and (found := clients.asks_node(pod, evidence)):
                 return found
@@ -168,7 +167,7 @@ class _Case:
         lookup, steps = self._lookup, self._query.steps if self._query else ()
         servers = listed(lookup.servers) or "no name server"
         cause = f"The cause is unknown: asking {servers} for {lookup.name} ends with {lookup.error}"
-        if lookup.error in _SILENT and steps:
+        if lookup.error in UNANSWERED and steps:
             cause += f"; last seen on {steps[-1]['node']}: {quoted(steps[-1]['detail'])}"
         remedy = f"Read the log of CoreDNS: kubectl -n {server.NAMESPACE} logs -l k8s-app=kube-dns"
         return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, self._about)
@@ -192,8 +191,7 @@ class _Case:
 
     def slowness(self) -> Finding | None:
         """Return the reason why the lookup took much longer than the connection."""
-        lookup, query = self._lookup, self._query
-        probes = (each for each in self._attempt.exchanges if each.purpose == "connect")
+        lookup, query, probes = self._lookup, self._query, self._attempt.made_for("connect")
         round_trip_s = max((each.round_trip_s or 0.0 for each in probes), default=0.0)
         if lookup.duration_s < max(SLOW_S, SLOW_ROUND_TRIPS * round_trip_s):
             return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.finding import Depth, Subject
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.core.objects import selected_pods, subject
@@ -40,8 +41,8 @@ def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the obstacle between the client's node and the node of an unreachable target."""
-    for exchange in attempt.exchanges:
-        if exchange.purpose == "connect" and exchange.result in ("timeout", "unreachable"):
+    for exchange in attempt.made_for("connect"):
+        if exchange.result in UNANSWERED:
             far = machine_with(evidence, exchange.endpoint or exchange.address)
             has_crossed = any(step["node"] == far for step in exchange.steps)
             if far and (found := why_unreachable(evidence, attempt.client.node, far, has_crossed)):

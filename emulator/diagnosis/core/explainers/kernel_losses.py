@@ -89,8 +89,7 @@ def _qdisc_on(journey: Journey, evidence: Evidence, is_degraded: bool) -> Findin
 
 def _link_on(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding | None:
     """Return the impaired link that explains an attempt's loss or latency, or None."""
-    connects = (each for each in attempt.exchanges if each.purpose == "connect")
-    slowest = max((each.round_trip_s or 0.0 for each in connects), default=0.0)
+    slowest = max((each.round_trip_s or 0.0 for each in attempt.made_for("connect")), default=0.0)
     if attempt.lost:
         so = f"{attempt.lost} of {attempt.sent} probes were lost"
     elif slowest >= _SLOW_S:

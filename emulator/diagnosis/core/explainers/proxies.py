@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 def explain_outdated(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return why a node's rules for Services are not updated, if they failed a connection."""
-    failed = (each for each in attempt.exchanges if each.failed and each.purpose == "connect")
+    failed = (each for each in attempt.made_for("connect") if each.failed)
     found = (_of_service(attempt.client, x, evidence) for x in failed)
     return next(filter(None, found), None)
 

@@ -54,7 +54,7 @@ def explain_other_family(attempt: Attempt, evidence: Evidence) -> Finding | None
     if target.kind != "Service" or service is None or not service["spec"].get("ipFamilies"):
         return None
     versions = service_versions(service)
-    if version in versions or any(each.purpose == "connect" for each in attempt.exchanges):
+    if version in versions or attempt.made_for("connect"):
         return None
     why, action = f"it is IPv{versions[0]} only", "Give it both families"
     if not service["spec"].get("selector"):
@@ -136,8 +136,7 @@ def _closed_port(service: Object | None, exchange: Exchange, evidence: Evidence)
 
 def _service_of(attempt: Attempt, evidence: Evidence) -> Object | None:
     """Return the Service whose endpoints an attempt probed, or None."""
-    connects = (each for each in attempt.exchanges if each.purpose == "connect")
-    frontends = (addresses.frontend_of(each, evidence) for each in connects)
+    frontends = (addresses.frontend_of(each, evidence) for each in attempt.made_for("connect"))
     frontend = next(filter(None, frontends), None)
     return frontend.service if frontend else _named_service(attempt, evidence)
 

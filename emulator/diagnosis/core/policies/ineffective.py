@@ -116,10 +116,8 @@ def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 def _flows(attempt: Attempt, evidence: Evidence) -> Iterator[Flow]:
     source = end_at(attempt.client.ip, 0, evidence)
-    for each in attempt.exchanges:
-        if each.purpose != "connect":
-            continue
-        target = end_at(each.endpoint or each.address, each.endpoint_port or each.port, evidence)
+    for each in attempt.made_for("connect"):
+        target = end_at(*each.receiver, evidence)
         # Policies do not apply between a pod and its own node.
         nodes = {
             evidence.owners[end.ip].node for end in (source, target) if end.ip in evidence.owners
