@@ -23,8 +23,7 @@ from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects
-from podwire.emulator.diagnosis.daemons import with_reasons
-from podwire.emulator.diagnosis.dns_reviews import with_dns_reviews
+from podwire.emulator.diagnosis.daemons import with_dns_reviews, with_reasons
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.diagnosis.lasting_findings import underlying
 from podwire.emulator.diagnosis.prober import Options, Prober

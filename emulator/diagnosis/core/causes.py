@@ -1,4 +1,4 @@
-"""Combines the explanations of all layers."""
+"""Combines the explanations of all layers, and attributes them to deeper obstacles."""
 
 from __future__ import annotations
 
@@ -13,35 +13,42 @@ from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.diagnosis.core.dns.server import check_server
-from podwire.emulator.diagnosis.core.explainers import consequences
 from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
     explain_duplicate,
     explain_loss,
     explain_stopped,
 )
 from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
-from podwire.emulator.diagnosis.core.explainers.proxies import (
+from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
+from podwire.emulator.diagnosis.core.explainers.service_failures import (
+    explain_other_family,
     explain_outdated,
     explain_outdated_policy,
 )
-from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
-from podwire.emulator.diagnosis.core.explainers.service_failures import explain_other_family
 from podwire.emulator.diagnosis.core.families import version_of
-from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, Subject
+from podwire.emulator.diagnosis.core.journey import journey_of
+from podwire.emulator.diagnosis.core.objects import selected_pods, subject
+from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
+from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
-from podwire.emulator.diagnosis.core.reach import obstacles, survey
+from podwire.emulator.diagnosis.core.reach import obstacles, survey, why_unreachable
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
+from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
+from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
+from podwire.emulator.kube.apimachinery.objects import is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Attempt
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
 def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -114,12 +121,12 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if not is_fundamental and (reason := reasons.explain(attempt, evidence, found)):
         return reason
     if found is None or found.depth is Depth.UNKNOWN:
-        return consequences.explain(attempt, evidence) or _checked(attempt, evidence) or found
+        return _obstacle_between(attempt, evidence) or _checked(attempt, evidence) or found
     # Where the daemons' settings cannot work, routes and tunnels are bound to be wrong.
-    between = consequences.explain(attempt, evidence) if found.depth is Depth.KERNEL else None
+    between = _obstacle_between(attempt, evidence) if found.depth is Depth.KERNEL else None
     if between is not None and between.depth is Depth.CONFIGURATION:
         return between
-    root = consequences.root_of(found, evidence, obstacles(evidence))
+    root = root_of(found, evidence, obstacles(evidence))
     if root is None:
         return found
     root.add_effects([found.cause])
@@ -131,7 +138,7 @@ def _checked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     failed = [each for each in attempt.exchanges if each.failed and not each.tls_reason]
     if not failed and not (attempt.lookup and attempt.lookup.error):
         return None
-    subjects = consequences.involved(attempt, failed, evidence)
+    subjects = _involved(attempt, failed, evidence)
     return next((each for each in diagnose(evidence) if each.subject in subjects), None)
 
 
@@ -191,7 +198,7 @@ def _findings(evidence: Evidence) -> list[Finding]:
     others: list[Finding] = []
     effects: dict[int, list[str]] = {}
     for finding in (finding for check in checks for finding in check(evidence)):
-        if (root := consequences.root_of(finding, evidence, roots)) is not None:
+        if (root := root_of(finding, evidence, roots)) is not None:
             effects.setdefault(id(root), []).append(finding.cause)
         else:
             others.append(finding)
@@ -206,3 +213,62 @@ def lasting(findings: Iterable[Finding], earlier: Iterable[Finding]) -> list[Fin
     return [
         each for each in findings if each.depth < Depth.KERNEL or (each.kind, each.subject) in seen
     ]
+
+
+def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> Obstacle | None:
+    """Return the obstacle that disables all pods that a finding is about, if there is one."""
+    suspects = [each for each in found if each.pods or Breaks.KUBELET in each.breaks]
+    # A wrong port or selector remains wrong when the node is back.
+    if not suspects or finding.depth < Depth.WORKLOAD:
+        return None
+    pods = _pods_of(finding.subject, evidence)
+
+    def root_for(pod: Object) -> Obstacle | None:
+        return next((each for each in suspects if _disables(each, pod, evidence)), None)
+
+    roots = [*map(root_for, pods)]
+    return roots[0] if roots and all(roots) else None
+
+
+def _obstacle_between(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return the obstacle between the client's node and the node of an unreachable target."""
+    for exchange in attempt.made_for("connect"):
+        if exchange.result in UNANSWERED:
+            far = machine_with(evidence, exchange.endpoint or exchange.address)
+            has_crossed = any(step["node"] == far for step in exchange.steps)
+            if far and (found := why_unreachable(evidence, attempt.client.node, far, has_crossed)):
+                return found
+    return None
+
+
+def _involved(attempt: Attempt, failed: Sequence[Exchange], evidence: Evidence) -> set[Subject]:
+    """Return the objects at the ends of failed exchanges, and the machines that lost them."""
+    target = attempt.destination
+    found = {Subject(target.kind, target.name, target.namespace)}
+    for exchange in failed:
+        found.update(subject("Service", each) for each in services_at(exchange.address, evidence))
+        if pod := evidence.pods_by_address.get(exchange.endpoint):
+            found.add(subject("Pod", pod))
+        if end := journey_of(exchange).end:
+            found.add(Subject("Network", evidence.network))
+            found.update(Subject(kind, end["node"]) for kind in ("Machine", "Node"))
+    return found
+
+
+def _pods_of(topic: Subject, evidence: Evidence) -> Sequence[Object]:
+    about = evidence.get(*topic)
+    if about is None or topic.kind == "Pod":
+        return [about] if about else []
+    if topic.kind in WORKLOADS:
+        return [*selected("Pod", topic.namespace, about["spec"]["selector"], evidence)]
+    return selected_pods(about, evidence) if topic.kind == "Service" else []
+
+
+def _disables(obstacle: Obstacle, pod: Object, evidence: Evidence) -> bool:
+    if obstacle.pods:
+        return (pod["metadata"].get("namespace"), pod["metadata"]["name"]) in obstacle.pods
+    name = pod["spec"].get("nodeName", "")
+    if not obstacle.separates(name, API_SERVER) or (obstacle.daemon and name not in obstacle.nodes):
+        return False
+    is_ready = is_true(evidence.get("Node", name) or {}, "Ready")
+    return not is_ready or pod.get("status", {}).get("phase") == "Pending"

@@ -9,8 +9,8 @@ import pickle
 import pytest
 
 from podwire import Depth, Finding, FindingKind, Subject
+from podwire.emulator.diagnosis.core.causes import root_of
 from podwire.emulator.diagnosis.core.evidence import Evidence
-from podwire.emulator.diagnosis.core.explainers.consequences import root_of
 from podwire.emulator.diagnosis.core.finding import causing
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle
 from podwire.emulator.diagnosis.core.report import finding_as_json
