@@ -19,11 +19,11 @@ from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
     explain_stopped,
 )
 from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
-from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.explainers.service_failures import (
     explain_other_family,
     explain_outdated,
     explain_outdated_policy,
+    explain_services,
 )
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, Subject
@@ -64,7 +64,7 @@ def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 
 def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    if not evidence.topology.is_routed or not (fabric := survey(evidence)[0]):
+    if not evidence.topology.is_routed or not (fabric := evidence.derived(survey)[0]):
         return None
     from podwire.emulator.diagnosis.core.explainers.fabric_losses import explain_in_fabric
 

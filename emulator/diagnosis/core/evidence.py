@@ -74,6 +74,7 @@ class Evidence:
     # first, and the evidence from which each version's is projected.
     ranges: Mapping[int, tuple[str, str]] = field(default_factory=dict)
     origin: Evidence | None = field(default=None, repr=False)
+    _derived: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property
     def versions(self) -> tuple[int, ...]:
@@ -92,10 +93,6 @@ class Evidence:
         if compute not in self._derived:
             self._derived[compute] = compute(self)
         return cast("T", self._derived[compute])
-
-    @cached_property
-    def _derived(self) -> dict[object, object]:
-        return {}
 
     def with_facts(self, **fields: Any) -> Evidence:
         """Return a copy with other values of fields that all IP versions share."""

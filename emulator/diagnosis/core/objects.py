@@ -114,11 +114,9 @@ def subject(kind: str, obj: Object) -> Subject:
     return Subject(kind, name_of(obj), namespace_of(obj))
 
 
-def about_service(
-    kind: FindingKind, service: Object, cause: str, remedy: str, node: str = ""
-) -> Finding:
+def about_service(kind: FindingKind, service: Object, cause: str, remedy: str) -> Finding:
     """Return a finding about a Service."""
-    return Finding(kind, Depth.SERVICE, cause, remedy, subject("Service", service), node=node)
+    return Finding(kind, Depth.SERVICE, cause, remedy, subject("Service", service))
 
 
 def condition(obj: Object, kind: str) -> Object:

@@ -166,7 +166,7 @@ def _what_fails(attempt: Attempt) -> str:
         "Connections" if attempt.share > 0.995 else f"About {attempt.share:.0%} of the connections"
     )
     name = f"{target.kind} {target.name} ({target.label})" if target.kind else target.label
-    return f"{which.replace('%', ' %')} from {client.label} to {name} fail"
+    return f"{which} from {client.label} to {name} fail"
 
 
 def _unexplained(attempt: Attempt, node: str, evidence: Evidence) -> Finding:

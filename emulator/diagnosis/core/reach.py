@@ -25,18 +25,12 @@ if TYPE_CHECKING:
 
 def obstacles(evidence: Evidence) -> list[Obstacle]:
     """Return the root causes of this layer with their effects, the most fundamental first."""
-    return survey(evidence)[1]
+    # Callers add effects to them.
+    return [*map(replace, evidence.derived(survey)[1])]
 
 
 def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
-    """Return the fabric of a routed cluster, and ``obstacles``."""
-    fabric, found = evidence.derived(_survey)
-    # Callers add effects to them.
-    return fabric, [*map(replace, found)]
-
-
-def _survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
-    """Collect the obstacles in rounds, each of which may explain the next.
+    """Collect a routed cluster's fabric, and the obstacles in rounds that explain the later ones.
 
     A link breaks a session between routers, which withdraws a route, without which the sessions
     between nodes fail.

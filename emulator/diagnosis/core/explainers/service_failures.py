@@ -29,7 +29,6 @@ from podwire.emulator.diagnosis.core.services.ingresses import (
     why_tls_is_used,
 )
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
-from podwire.emulator.diagnosis.core.services.traffic import proxy_node
 from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import KUBE_PROXY
@@ -44,7 +43,7 @@ if TYPE_CHECKING:
 _PRIMARY_ONLY: Final = ("kubernetes", "kube-system/kube-dns")
 
 
-def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
+def explain_services(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the cause of the first failure that this layer explains, or None."""
     target = attempt.destination
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
@@ -112,7 +111,7 @@ def _of_exchange(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
         # Without the objects, only a refusal by a pod can be explained.
         is_by_pod = is_refused and not addresses.node_at(ip, evidence)
         return listeners.why_closed(ip, number, protocol, evidence) if is_by_pod else None
-    frontend = addresses.frontend_of(exchange, evidence)
+    frontend = frontend_of(exchange, evidence)
     if frontend and (found := why_no_endpoints(frontend.service, evidence, frontend.port)):
         return found
     services = addresses.services_at(exchange.address, evidence)
@@ -146,7 +145,7 @@ def _closed_port(service: Object | None, exchange: Exchange, evidence: Evidence)
 
 def _service_of(attempt: Attempt, evidence: Evidence) -> Object | None:
     """Return the Service whose endpoints an attempt probed, or None."""
-    frontends = (addresses.frontend_of(each, evidence) for each in attempt.made_for("connect"))
+    frontends = (frontend_of(each, evidence) for each in attempt.made_for("connect"))
     frontend = next(filter(None, frontends), None)
     return frontend.service if frontend else _named_service(attempt, evidence)
 
@@ -178,7 +177,7 @@ def explain_outdated(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 
 def _outdated_service(client: Client, exchange: Exchange, evidence: Evidence) -> Finding | None:
-    frontend, node = frontend_of(exchange, evidence), proxy_node(client, exchange, evidence)
+    frontend, node = frontend_of(exchange, evidence), traffic.proxy_node(client, exchange, evidence)
     if frontend is None or not node:
         return None
     endpoints = {(x.ip, x.port) for x in endpoints_of(frontend.service, frontend.port, evidence)}
