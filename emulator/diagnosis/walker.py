@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
-from podwire.emulator.diagnosis.core.walked_pairs import ATTEMPTS, Cover, aspects
+from podwire.emulator.diagnosis.core.flow_plan import ATTEMPTS, Cover, aspects
 from podwire.emulator.diagnosis.core.walked_paths import Path, failures_of, worth_recording
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.walks import Report, Turn
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Of more flows than this, those between machines share their walks; see ``walked_pairs.py``.
+# Of more flows than this, those between machines share their walks; see ``flow_plan.py``.
 MAX_UNSHARED: Final = 256
 # Flows of one walk; with all their paths they stay below the nodes' limit.
 MAX_FLOWS: Final = 2048

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import reasons
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED
-from podwire.emulator.diagnosis.core.datapath.anomalies import explain_anomaly
-from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
+from podwire.emulator.diagnosis.core.datapath.checks import check_kernels, explain_anomaly
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.diagnosis.core.dns.names import check_aliases

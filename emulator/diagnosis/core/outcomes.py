@@ -162,9 +162,8 @@ def _marks(finding: Finding) -> set[object]:
 
 def _what_fails(attempt: Attempt) -> str:
     client, target = attempt.client, attempt.destination
-    which = (
-        "Connections" if attempt.share > 0.995 else f"About {attempt.share:.0%} of the connections"
-    )
+    percent = attempt.share * 100
+    which = "Connections" if percent > 99.5 else f"About {percent:.0f} % of the connections"
     name = f"{target.kind} {target.name} ({target.label})" if target.kind else target.label
     return f"{which} from {client.label} to {name} fail"
 

@@ -10,7 +10,6 @@ from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
 from podwire.emulator.diagnosis.core.routing import (
     deviations,
     firewalls,
-    interfaces,
     machines,
     sessions,
     settings,
@@ -37,7 +36,7 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     """
     roots = list(machines.failed_machines(evidence))
     failed = frozenset().union(*(each.nodes for each in roots))
-    roots += interfaces.failed_interfaces(evidence)
+    roots += machines.failed_interfaces(evidence)
     roots += machines.failed_links(evidence, failed)
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
@@ -50,7 +49,7 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
         from podwire.emulator.diagnosis.core.fabric import Fabric
 
         fabric = Fabric(evidence)
-        roots += interfaces.lost_carriers(evidence, roots)
+        roots += machines.lost_carriers(evidence, roots)
         fabric.add(roots)
         with_routers = [*sessions.failed_sessions(evidence, roots, with_routers=True)]
         fabric.add(with_routers)

@@ -6,8 +6,8 @@ import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.emulator.diagnosis.core.dns import names, server
-from podwire.emulator.diagnosis.core.dns.installed import compact
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
@@ -65,9 +65,9 @@ def _with_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
         if kind == "ReplicaSet":
             kind, name = "Deployment", name.rpartition("-")[0]
         if kind in WORKLOADS and (workload := evidence.get(kind, name, namespace_of(pod))):
-            patch = compact({"spec": {"template": {"spec": spec}}})
+            patch = server.compact({"spec": {"template": {"spec": spec}}})
             return str(kubectl("patch", workload, kind.lower(), "--type=merge", "-p", patch))
-    options = "--dry-run=client", "-o", "json", "--type=merge", "-p", compact({"spec": spec})
+    options = "--dry-run=client", "-o", "json", "--type=merge", "-p", server.compact({"spec": spec})
     return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
 
 
@@ -204,7 +204,7 @@ def _of_resolver(
     if found := asks_node(pod, evidence):
         # Agents of nodes and the DNS pods themselves usually do this.
         is_agent = pod["spec"].get("hostNetwork") and not sample
-        if not is_agent and namespace_of(pod) != server.NAMESPACE:
+        if not is_agent and namespace_of(pod) != NAMESPACE:
             yield replace(found, is_note=True)
     elif not asks(resolver, dns):
         owner = servers and server.service_at(servers[0], evidence)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
@@ -169,7 +170,7 @@ class _Case:
         cause = f"The cause is unknown: asking {servers} for {lookup.name} ends with {lookup.error}"
         if lookup.error in UNANSWERED and steps:
             cause += f"; last seen on {steps[-1]['node']}: {quoted(steps[-1]['detail'])}"
-        remedy = f"Read the log of CoreDNS: kubectl -n {server.NAMESPACE} logs -l k8s-app=kube-dns"
+        remedy = f"Read the log of CoreDNS: kubectl -n {NAMESPACE} logs -l k8s-app=kube-dns"
         return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, self._about)
 
     def wrong_address(self, has_failed: bool) -> Finding | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
 from podwire.emulator.diagnosis.core.objects import (
@@ -80,7 +81,7 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     kinds = [each for each in ("Deployment", "Pod") if evidence.get(each, wanted, own)]
     near = similar_service(wanted, own, evidence)
     far = "" if near or kinds else similar_service(wanted, ANY_NAMESPACE, evidence)
-    others = {*map(namespace_of, services_named(far, evidence))} - {server.NAMESPACE}
+    others = {*map(namespace_of, services_named(far, evidence))} - {NAMESPACE}
     if spaces := [*map(namespace_of, services_named(wanted, evidence))]:
         kind, hint = FindingKind.NAME_NAMESPACE, f"; {wanted} is in namespace {listed(spaces)}"
         remedy = f"Use the name {wanted}.{similar(own, spaces) or spaces[0]}"

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import earlier_releases
-from podwire.emulator.diagnosis.core.datapath import anomalies, checks
+from podwire.emulator.diagnosis.core.datapath import checks
 from podwire.emulator.diagnosis.core.datapath.foreign_rules import unblocking
 from podwire.emulator.diagnosis.core.datapath.loss import losses_of
 from podwire.emulator.diagnosis.core.finding import (
@@ -121,9 +121,9 @@ def _link_on(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
 def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding | None]:
     """Yield the possible causes, the most certain first."""
     if end["origin"] == DropOrigin.SNAT_RACE:
-        yield anomalies.recorded(loss.place, SNAT_RACE, loss.evidence)
+        yield checks.recorded(loss.place, SNAT_RACE, loss.evidence)
     elif loss.reason == "nat_exhausted":
-        yield anomalies.recorded(loss.place, FindingKind.NAT_EXHAUSTED, loss.evidence)
+        yield checks.recorded(loss.place, FindingKind.NAT_EXHAUSTED, loss.evidence)
     elif loss.reason == "too_big":
         yield _too_big(loss, end)
     elif loss.reason == "link_broken":
@@ -193,7 +193,7 @@ def _bad_checksum(loss: Loss, drop: Step) -> Finding | None:
     if not wrapped or drop["outer"] is None or drop["outer"]["tunnel"] != "vxlan":
         return None
     sender = place_at(loss.evidence, wrapped[-1]["node"])
-    return anomalies.bad_checksum(sender, wrapped[-1]["device"]) if sender else None
+    return checks.bad_checksum(sender, wrapped[-1]["device"]) if sender else None
 
 
 def _no_socket(loss: Loss, drop: Step) -> Finding | None:
