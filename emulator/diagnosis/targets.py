@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
@@ -18,7 +19,6 @@ from podwire.emulator.diagnosis.core.objects import (
     container_ports,
     endpoints_of,
     external_addresses,
-    is_headless,
     ports_of,
 )
 from podwire.emulator.diagnosis.core.services.ingresses import routes_of

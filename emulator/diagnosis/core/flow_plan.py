@@ -14,12 +14,12 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.diagnosis.core.attempt import Flow
 from podwire.emulator.diagnosis.core.families import only, version_of
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
-    is_headless,
     machine_of,
     ports_of,
     protocol_of,

@@ -5,13 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.objects import (
-    container_ports,
-    endpoints_of,
-    is_headless,
-    ports_of,
-)
+from podwire.emulator.diagnosis.core.objects import container_ports, endpoints_of, ports_of
 from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:

@@ -161,11 +161,6 @@ def machine_of(node_name: str, evidence: Evidence) -> str:
     )
 
 
-def has_finished(pod: Object) -> bool:
-    """Whether a pod's containers have exited and will not be restarted."""
-    return dig(pod, "status", "phase") in ("Succeeded", "Failed")
-
-
 def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
     """Return the pods that a Service selects, whatever their state."""
     selector = {"matchLabels": service["spec"].get("selector")}
@@ -187,11 +182,6 @@ def container_ports(pod: Object) -> list[Object]:
     """Return the ports that a pod's containers declare."""
     containers = (*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers"))
     return [port for container in containers for port in items(container, "ports")]
-
-
-def is_headless(service: Object) -> bool:
-    """Whether a Service's name resolves to the addresses of its pods."""
-    return bool(service["spec"].get("clusterIP") == "None")
 
 
 def external_addresses(service: Object) -> list[str]:

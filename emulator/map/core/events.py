@@ -6,8 +6,9 @@ import itertools
 from collections import deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
+from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.diagnosis.core.objects import has_finished, label
+from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.last_known import as_last_known
@@ -207,7 +208,7 @@ def _pods(before: Evidence, after: Evidence) -> Iterator[_Change]:
             yield _Change("pods", who, "deleted", here)
         elif is_ready and not was_ready:
             yield _Change("pods", who, "ready", here)
-        elif was_ready and not is_ready and not has_finished(pod):
+        elif was_ready and not is_ready and not is_finished(pod):
             yield _Change("pods", who, "not ready", here, "warning")
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.objects import has_finished, label, machine_of
+from podwire.agents.controllers.shared.core.pods import is_finished
+from podwire.emulator.diagnosis.core.objects import label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.map.core.scene.inventory import is_marked_ready
@@ -89,7 +90,7 @@ def _evictions(evidence: Evidence) -> Iterator[Timer]:
                 label(pod): seconds
                 for pod in evidence.all("Pod")
                 if pod["spec"].get("nodeName") == name
-                and not (has_finished(pod) or pod["metadata"].get("deletionTimestamp"))
+                and not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))
                 and (seconds := _tolerated_s(pod, taint))
             }
             if limits:

@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
-    is_headless,
     kubectl,
     label,
     listed,

@@ -200,11 +200,8 @@ class _FabricLoss:
     def _missing(self, router: str, target: Machine) -> Finding:
         """Describe a route that a router lacks although its links and sessions work."""
         fabric, prefix, known = self._fabric, self._prefix(target), self._fabric.topology.by_name
-        cause, path = (
-            f"{router} has no route to {self._whom(target)}",
-            fabric.path(router, target.name),
-        )
-        if not path:
+        cause = f"{router} has no route to {self._whom(target)}"
+        if not (path := fabric.path(router, target.name)):
             cause += ": no links through routers lead there"
             remedy = "Connect them in the cluster file's links, or use an address on a common link"
         elif static := [each.near for each in path if not known[each.near].speaks_bgp]:

@@ -72,7 +72,7 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 def _first_cause(attempt: Attempt, evidence: Evidence) -> Finding | None:
     lost = losses_of(attempt, evidence)
-    causes = (each for loss in lost if loss.end for each in _candidates(loss, loss.end, evidence))
+    causes = (each for loss in lost if loss.end for each in _candidates(loss, loss.end))
     return next(filter(None, causes), None)
 
 
@@ -118,7 +118,7 @@ def _link_on(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
     return None
 
 
-def _candidates(loss: Loss, end: Step, evidence: Evidence) -> Iterator[Finding | None]:
+def _candidates(loss: Loss, end: Step) -> Iterator[Finding | None]:
     """Yield the possible causes, the most certain first."""
     if end["origin"] == DropOrigin.SNAT_RACE:
         yield checks.recorded(loss.place, SNAT_RACE, loss.evidence)

@@ -89,10 +89,8 @@ def _describe(
 ) -> Finding:
     """Describe the sessions between two groups of machines that no obstacle explains."""
     (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
-    protocol, state = (
-        session["protocol"],
-        ": ".join(filter(None, (session["state"], session["error"]))),
-    )
+    protocol = session["protocol"]
+    state = ": ".join(filter(None, (session["state"], session["error"])))
     cause = f"{_down(protocol, near, far)} ({state})"
     so = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
     log = on_node(name, [f"journalctl -u {session['daemon']}"])

@@ -5,11 +5,11 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     external_addresses,
-    has_finished,
     kubectl,
     label,
     listed,
@@ -148,7 +148,7 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
     hosts = [
         pod
         for pod in evidence.all("Pod")
-        if pod["spec"].get("nodeName") and not has_finished(pod)
+        if pod["spec"].get("nodeName") and not is_finished(pod)
         if any((e.port, e.protocol.lower()) == (number, protocol) for e in host_ports(pod["spec"]))
     ]
     nodes = [machine_of(pod["spec"]["nodeName"], evidence) for pod in hosts]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     events_of,
-    is_headless,
     ports_of,
     punctuated,
     selected_pods,
@@ -17,10 +17,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.selectors import selected
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
-from podwire.emulator.diagnosis.core.services.endpoints import (
-    port_problem,
-    why_no_endpoints,
-)
+from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
 from podwire.emulator.diagnosis.core.services.ingresses import (
     backend_mismatch,
     class_problem,

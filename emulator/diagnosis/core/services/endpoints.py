@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
@@ -18,7 +19,6 @@ from podwire.emulator.diagnosis.core.objects import (
     condition,
     container_ports,
     endpoints_of,
-    has_finished,
     kubectl,
     label,
     last_warning,
@@ -77,7 +77,7 @@ def why_no_endpoints(
     if not service["spec"].get("selector"):
         return _no_selector(service, port, evidence)
     pods, effect = selected_pods(service, evidence), f"Service {label(service)} has no endpoints"
-    active = [pod for pod in pods if not has_finished(pod)]
+    active = [pod for pod in pods if not is_finished(pod)]
     has_pods = any("deletionTimestamp" not in pod["metadata"] for pod in active)
     selector = {"matchLabels": service["spec"]["selector"]}
     reasons = [
@@ -170,7 +170,7 @@ def _no_match(service: Object, evidence: Evidence) -> Finding:
     selector, namespace = service["spec"]["selector"], namespace_of(service)
     cause = f"Service {label(service)} selects {format_labels(selector)}, but "
     others = selected("Pod", ANY_NAMESPACE, {"matchLabels": selector}, evidence)
-    if other := next((pod for pod in others if not has_finished(pod)), None):
+    if other := next((pod for pod in others if not is_finished(pod)), None):
         there = namespace_of(other)
         cause += f"namespace {namespace} has no such pod; "
         cause += f"{name_of(other)} has these labels in namespace {there}"
@@ -273,7 +273,7 @@ def _near_misses(service: Object, evidence: Evidence) -> Meant:
             k: v for k, v in pod_labels(pod).items() if k in selector or v in selector.values()
         }
         alike = sum(bool(similar(each, labels.values())) for each in selector.values())
-        if alike and not has_finished(pod):
+        if alike and not is_finished(pod):
             near.append((2 * alike + len(labels.items() & selector.items()), labels, pod))
     best = max((score for score, _, _ in near), default=0)
     return [(labels, pod) for score, labels, pod in near if score == best]

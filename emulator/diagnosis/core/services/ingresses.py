@@ -27,10 +27,7 @@ from podwire.emulator.diagnosis.core.objects import (
     subject,
 )
 from podwire.emulator.diagnosis.core.selectors import pod_labels
-from podwire.emulator.diagnosis.core.services.endpoints import (
-    port_problem,
-    why_no_endpoints,
-)
+from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
 from podwire.emulator.diagnosis.core.services.traffic import unassigned
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of

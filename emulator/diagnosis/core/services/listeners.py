@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
-    is_headless,
     label,
     listed,
     ports_of,
@@ -21,11 +21,7 @@ from podwire.emulator.diagnosis.core.services.pods import (
     container_statuses,
     why_not_ready,
 )
-from podwire.emulator.diagnosis.core.services.sockets import (
-    is_closed,
-    listeners_at,
-    wrong_family,
-)
+from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at, wrong_family
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 

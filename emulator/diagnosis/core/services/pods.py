@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     condition,
-    has_finished,
     kubectl,
     label,
     last_warning,
@@ -65,7 +65,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
 
 
 def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
-    if not node or has_finished(pod):
+    if not node or is_finished(pod):
         return None
     if node in evidence.silent:
         text = f"is on {node}, which is down"
@@ -100,7 +100,7 @@ def _lifecycle_problem(pod: Object) -> _Problem | None:
             else FindingKind.POD_REJECTED
         )
         return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
-    if has_finished(pod):
+    if is_finished(pod):
         how = pod["status"].get("message") or pod["status"]["phase"]
         text = f"has finished ({quoted(how)}) and will not be restarted"
         return FindingKind.POD_FINISHED, text, f"Find out why, then recreate it: {describe}"

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.objects import condition, has_finished, machine_of
+from podwire.agents.controllers.shared.core.pods import is_finished
+from podwire.emulator.diagnosis.core.objects import condition, machine_of
 from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.map.core.keys import object_key
@@ -178,7 +179,7 @@ def _pod(name: str, pod: Object, machines: Mapping[str, str], states: Mapping[st
     meta, status = pod["metadata"], pod.get("status", {})
     node = pod["spec"].get("nodeName", "")
     machine = machines.get(node, node)
-    if has_finished(pod):
+    if is_finished(pod):
         word = status["phase"]
         state = State("finished", word, "bad" if word == "Failed" else "idle")
     elif machine in states and states[machine].name in DOWN:
