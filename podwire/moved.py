@@ -320,7 +320,6 @@ LATER: Final = (
         "emulator.diagnosis.core.datapath.explain",
         "emulator.diagnosis.core.explainers.kernel_losses",
     ),
-    ("emulator.diagnosis.core.fabric.explain", "emulator.diagnosis.core.explainers.fabric_losses"),
     (
         "emulator.diagnosis.core.services.explainer",
         "emulator.diagnosis.core.explainers.service_failures",
