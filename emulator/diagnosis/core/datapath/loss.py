@@ -201,6 +201,8 @@ class Loss:
     @property
     def fate(self) -> str:
         """What happens to the packet, as a clause."""
+        if self.reason == "neigh_failed":
+            return f"{self.place} cannot resolve its next hop {self.next_hop}"
         if self.end is not None and self.reason == "martian":
             source = f"{self.source} on {self.end['device']}"
             return f"{self.place} rejects the source {source} (rp_filter, or a local address)"
