@@ -64,7 +64,10 @@ class _Walker:
         machines = machines_of(status)
         topology = Topology.from_json(status.get("topology") or Topology().to_json())
         self.routers = frozenset(each.name for each in topology.of_kind("router"))
-        self._names: dict[int, str] = {parse_address(each["ip"]): each["name"] for each in machines}
+        # A separately started machine that does not respond has no known address.
+        self._names: dict[int, str] = {
+            parse_address(each["ip"]): each["name"] for each in machines if each["ip"]
+        }
         # The gateway of a routed cluster takes no packets from its NICs.
         for ip, machine in topology.by_address.items():
             self._names.setdefault(ip, "" if machine.kind == "gateway" else machine.name)

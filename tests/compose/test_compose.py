@@ -214,8 +214,9 @@ def test_a_node_is_diagnosed_and_comes_back_with_its_subnet(project: Project, co
     project.compose(command, "kube-1")
     assert project.podwire("status", "kube-1", check=False).code == 1
     for arguments in (["diagnose"], ["trace", "client", f"{before}:80"]):
-        report = project.podwire(*arguments, check=False).out
-        assert "the terminal or container of kube-1" in report
+        done = project.podwire(*arguments, check=False)
+        report = done.out
+        assert "the terminal or container of kube-1" in report, done.err
         assert "podwire logs" not in report
     project.compose("up", "-d")
     # "up" returns when the node is ready.
