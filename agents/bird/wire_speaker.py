@@ -109,7 +109,7 @@ class WireSpeaker:
         self._exporter = speaker.local.kernel
         notices = SessionNotices(speaker, env.log_event, self._described)
         log = SilenceLog(env.log, "BGP hold timer", "the session closes")
-        silence = SilenceWatch(log, lambda: hold_timers(speaker, self._short_name), env.gate)
+        silence = SilenceWatch(log, lambda: hold_timers(speaker, self.short_name), env.gate)
 
         def on_event(event: Event) -> None:
             notices.event(event)
@@ -168,7 +168,7 @@ class WireSpeaker:
             on_down=self._bfd_down,
             interface_to=speaker.interface_to,
             gate=env.gate,
-            describe=self._short_name,
+            describe=self.short_name,
             version=self.version,
         )
 
@@ -178,9 +178,9 @@ class WireSpeaker:
         if (daemon := self._daemon) is not None:
             daemon.do(lambda: daemon.speaker.bfd_down(neighbor, now=daemon.loop.time()))
 
-    def _short_name(self, ip: int) -> str:
+    def short_name(self, ip: int) -> str:
         return self._name_of(ip) or format_ip(ip)
 
     def _described(self, ip: int) -> str:
-        name, address = self._short_name(ip), format_ip(ip)
+        name, address = self.short_name(ip), format_ip(ip)
         return address if name == address else f"{name} ({address})"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
 from podwire.agents.calico.resources.net import bird_name
@@ -16,7 +17,6 @@ from podwire.emulator.net.wire import vxlan
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
-    from pathlib import Path
 
     from podwire.agents.networkpolicy.core.flows import Flow, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
@@ -93,6 +93,7 @@ class Calico(Network):
     }
     intended_drops: ClassVar[str] = "-A cali-"
     transport: ClassVar[str] = "Calico's IP-in-IP tunnel"
+    protocol_view = "BGP", Path(__file__).with_name("protocol.yaml")
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     policy_unit: ClassVar[str] = FELIX
     account: ClassVar[str] = "calico-node"

@@ -6,6 +6,7 @@ import base64
 import importlib
 import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.gossip.core.settings import PROFILES
@@ -43,6 +44,7 @@ class Gossip(Network):
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
     intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
+    protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": (

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
+    from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
@@ -223,6 +224,9 @@ class NodeNetwork:
     def detours(self) -> Mapping[str, str]:
         """Map each node that is not directly reachable to the node that forwards its packets."""
         return {}
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """Give ``report`` the daemon's beliefs and messages, for ``Network.protocol_view``."""
 
     def wants(self) -> Sequence[Wants]:
         """Return what each daemon wants in the kernel, and its sessions, for ``podwire diagnose``.

@@ -94,6 +94,9 @@ class Network:
     policy_unit: ClassVar[str] = ""
     # The number of routers between a node and a remote pod; 0 if they share an Ethernet segment.
     routers: ClassVar[int] = 1
+    # The name of the protocol in the map's view of it, and the YAML file with its explanations.
+    # The first of ``units`` speaks it; see ``NodeNetwork.watch_protocol``.
+    protocol_view: ClassVar[tuple[str, Path] | None] = None
     # The service account in kube-system that the node daemons use in clusters with RBAC.
     # ``ControlPlaneNetwork.rules`` defines its permissions.
     account: ClassVar[str] = "pod-network"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.pod_network import Network, Traffic
@@ -52,6 +53,7 @@ class Weave(Network):
         "egress": "-A WEAVE-NPC-EGRESS ",
     }
     transport: ClassVar[str] = "Weave's mesh"
+    protocol_view = "Weave's mesh", Path(__file__).with_name("protocol.yaml")
     units: ClassVar[tuple[str, ...]] = (WEAVE, WEAVE_NPC)
     policy_unit: ClassVar[str] = WEAVE_NPC
     account: ClassVar[str] = "weave-net"

@@ -24,6 +24,7 @@ class NodeMethod(StrEnum):
     DROPS = auto()
     TRAFFIC = auto()
     CHANGES = auto()
+    PROTOCOL = auto()
     PROBE_PLAN = auto()
     TRACE_ARM = auto()
     PROBE = auto()

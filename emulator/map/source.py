@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.client.topology import with_all_faults
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.map.core.query import parse_view
 from podwire.emulator.map.live import LiveMap
+from podwire.emulator.map.protocol import ProtocolStream
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping, Sequence
@@ -45,6 +48,11 @@ class MapSource:
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
         """Return the frames of the view that a URL's query selects; raises UsageError."""
+        if "protocol" in query:
+            if len(query) > 1:
+                raise UsageError("protocol cannot be combined with other parameters")
+            wanted = [name for each in query["protocol"] for name in each.split(",") if name]
+            return ProtocolStream(self._status, UNIX_SOCKETS, time.time).lines(wanted)
         if any((*query.get("probe", ()), *query.get("step", ()))):
             raise UsageError("probes are available only under 'podwire ui'")
         return self.live.frames(view_of(query))

@@ -136,6 +136,8 @@ class Handler:
         return web.json_response(await asyncio.shield(job))
 
     def _frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
+        if "protocol" in query:
+            return self._source.frames(query)
         view = view_of(query)
         (probe,), (step,) = (query.get(name, ("",)) for name in ("probe", "step"))
         if step and not (probe and step.isascii() and step.isdigit()):

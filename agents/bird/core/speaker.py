@@ -399,6 +399,12 @@ class Speaker:
         else:
             self.local.set_trace(name, trace)
 
+    def set_tap(self, tap: MessageTap | None) -> None:
+        """Replace the observer of all messages, also on open connections."""
+        self.tap = tap
+        for peer in self.peers.values():
+            peer.connections.set_trace(peer.connections.trace)
+
     def disable(self, name: str, *, now: float, text: str = "") -> bool:
         """False if it was disabled already; KeyError for an unknown name."""
         peer = self.peers[name]

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.bfd_sessions import BfdSessions
     from podwire.agents.bird.core.config import BgpConfig
-    from podwire.agents.bird.core.events import Event
+    from podwire.agents.bird.core.events import Event, MessageTap
     from podwire.agents.bird.core.states import State
-    from podwire.agents.bird.observers import BmpClient, MrtLog, Taps
+    from podwire.agents.bird.observers import BmpClient, MrtLog
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
@@ -107,6 +107,8 @@ class NodeBird(WireSpeaker):
         self._control: BirdControl | None = None
         self._bmp: BmpClient | None = None
         self._mrt: MrtLog | None = None
+        # For the map's viewers; ``update_tap`` applies a change.
+        self.watchers: list[MessageTap] = []
 
     def close(self) -> None:
         """Close the listening socket if bird never ran."""
@@ -272,7 +274,7 @@ class NodeBird(WireSpeaker):
             guard=env.guard,
             is_node=self._node.is_node,
             gate=env.gate,
-            describe=self._short_name,
+            describe=self.short_name,
         )
 
     def _start_observers(self, env: RoleEnv) -> None:
@@ -291,8 +293,13 @@ class NodeBird(WireSpeaker):
                 except OSError as error:
                     env.log.warning("mrt: %s: %s", error.filename, error.strerror)
 
-    def _tap(self) -> BmpClient | MrtLog | Taps | None:
-        taps = [tap for tap in (self._bmp, self._mrt) if tap is not None]
+    def update_tap(self) -> None:
+        """Give the running speaker the current ``watchers``."""
+        if self.speaker is not None:
+            self.speaker.set_tap(self._tap())
+
+    def _tap(self) -> MessageTap | None:
+        taps = [tap for tap in (self._bmp, self._mrt, *self.watchers) if tap is not None]
         if not taps:
             return None
         from podwire.agents.bird.observers import Taps

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
+    from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
@@ -436,6 +437,12 @@ class CalicoNetwork(NodeNetwork):
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
         self._dataplanes[dataplane.version] = dataplane
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """Report the sessions of the cluster's lowest IP version."""
+        from podwire.agents.calico.parts.protocol import BgpWatcher
+
+        BgpWatcher(report, self._birds[min(self._config.families)])
 
     def wants(self) -> Sequence[Wants]:
         """Those of felix and bird."""

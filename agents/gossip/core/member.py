@@ -20,6 +20,8 @@ class Suspicion:
     expected: int
     until: float
     accusers: dict[str, None] = field(default_factory=dict)
+    # The members whose indirect pings failed, if this member raised the suspicion.
+    asked: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)

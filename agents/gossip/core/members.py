@@ -72,6 +72,8 @@ class MemberTable:
         self.own_name = own.name
         self.can_relay = can_relay
         self.is_leaving = False
+        # The incarnation with which this member last refuted a suspicion or its death.
+        self.refuted_with = 0
         # The greatest incarnation of another member with the name of this one.
         self._claimed = 0
         self._settings = settings
@@ -360,7 +362,7 @@ class MemberTable:
         if was_gone and name not in self._round:
             self._round.insert(self._rng.randint(self._next, len(self._round)), name)
 
-    def suspect(self, message: Suspect, now: float) -> None:
+    def suspect(self, message: Suspect, now: float, asked: tuple[str, ...] = ()) -> None:
         """Handle a report that a member does not respond."""
         member = self._members.get(message.node)
         if member is None or not self._counts(member, message.incarnation):
@@ -379,7 +381,7 @@ class MemberTable:
         size = self.size(now)
         expected = self._settings.expected_confirmations(size)
         until = now + self._settings.suspicion_s(size, expected, 0)
-        member.suspicion = Suspicion(now, expected, until, {message.accuser: None})
+        member.suspicion = Suspicion(now, expected, until, {message.accuser: None}, asked)
         self._suspicions[message.node] = member.suspicion
 
     def _confirm(self, member: Member, suspicion: Suspicion, message: Suspect, now: float) -> None:
@@ -455,6 +457,7 @@ class MemberTable:
 
     def _refute(self, incarnation: int, accuser: str) -> None:
         self._renew(max(self.own.incarnation, incarnation), self.own.meta)
+        self.refuted_with = self.own.incarnation if accuser else 0
         self._health.worsen(1)
         self._events.append(Refuted(accuser))
 
@@ -481,11 +484,6 @@ class MemberTable:
         for name, suspicion in list(self._suspicions.items()):
             if suspicion.until <= now:
                 self.dead(Dead(self._members[name].record.incarnation, name, self.own_name), now)
-
-    def suspicion_s(self, name: str) -> float | None:
-        """How long the suspicion of a member lasts, with its confirmations so far."""
-        suspicion = self._suspicions.get(name)
-        return None if suspicion is None else suspicion.until - suspicion.since
 
     def _drop_suspicion(self, member: Member) -> None:
         member.suspicion = None

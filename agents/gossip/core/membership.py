@@ -13,6 +13,7 @@ Source: hashicorp/memberlist, state.go; serf's reconnect.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.broadcasts import BroadcastQueue
@@ -20,7 +21,7 @@ from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import MessageRejected, StreamWanted, TimeMissed
 from podwire.agents.gossip.core.exchange import Exchange
 from podwire.agents.gossip.core.health import Health
-from podwire.agents.gossip.core.member import GONE, emit_alive
+from podwire.agents.gossip.core.member import GONE, Suspicion, emit_alive
 from podwire.agents.gossip.core.members import MemberTable
 from podwire.agents.gossip.core.messages import (
     SERF_VERSIONS,
@@ -122,6 +123,8 @@ class Membership:
         self._seeds = tuple(seed for seed in seeds if seed != (ip, port))
         self._events: deque[Event] = deque()
         self._out: list[Datagram] = []
+        # Called with "sent" or "received", an address and its messages; with none after a step.
+        self.watchers: list[Callable[[str, int, Sequence[object]], None]] = []
         self._space = MAX_PACKET - _HEADERS - len(label) - (keys.overhead if keys else 0)
         self._updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
         self._user_updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
@@ -182,16 +185,19 @@ class Membership:
         """A member by its name."""
         return self._table.get(name)
 
-    def suspicion_s(self, name: str) -> float | None:
+    @property
+    def refuted_with(self) -> int:
         """See ``MemberTable``."""
-        return self._table.suspicion_s(name)
+        return self._table.refuted_with
 
-    def suspected(self, name: str) -> tuple[float, float] | None:
-        """Since when a member is suspected and when it will fail, on the caller's clock."""
+    def suspicion(self, name: str) -> Suspicion | None:
+        """The suspicion of a member, with its times on the caller's clock."""
         suspicion, missed_s = self._table.suspicion(name), self._time.missed_s
         if suspicion is None:
             return None
-        return suspicion.since + missed_s, suspicion.until + missed_s
+        return replace(
+            suspicion, since=suspicion.since + missed_s, until=suspicion.until + missed_s
+        )
 
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Random live members other than this one and ``besides``."""
@@ -271,6 +277,7 @@ class Membership:
         except GossipMessageError as error:
             self._events.append(MessageRejected(ip, port, str(error)))
             return
+        self.notify("received", ip, messages)
         now = self._own_time(now)
         for message in messages:
             self._take(message, ip, port, now)
@@ -347,7 +354,16 @@ class Membership:
             if self._table.notifies_all and self.own.state is MemberState.ALIVE:
                 self._announce_to_all()
         out, self._out = self._out, []
+        if self.watchers:
+            self.notify()
+            for data, ip, _ in out:
+                self.notify("sent", ip, parse_packet(data, keys=self._keys, label=self._label))
         return out
+
+    def notify(self, kind: str = "", ip: int = 0, messages: Sequence[object] = ()) -> None:
+        """Call the ``watchers``."""
+        for watcher in self.watchers:
+            watcher(kind, ip, messages)
 
     def _announce_to_all(self) -> None:
         """Send this member's update directly to each member; gossip repairs losses."""
@@ -387,7 +403,7 @@ class Membership:
             self._events.append(MessageRejected(ip, port, reason))
             return self._emit(ErrorResponse(reason))
 
-        return Exchange(self._reader(), answer, reject)
+        return Exchange(self._reader(), self._watched(ip, answer), reject)
 
     def ping_by_stream(self, member: MemberRecord, ping: Ping) -> None:
         """Ping a member where datagrams may be lost but connections work."""
@@ -419,9 +435,19 @@ class Membership:
             self._events.append(MessageRejected(ip, port, reason))
             return b""
 
-        exchange = Exchange(self._reader(), answer, reject, self._emit(first))
+        self.notify("sent", ip, (first,))
+        exchange = Exchange(self._reader(), self._watched(ip, answer), reject, self._emit(first))
         self._events.append(StreamWanted(exchange, ip, port))
         return exchange
+
+    def _watched(self, ip: int, answer: StreamHandler) -> StreamHandler:
+        def watched(message: StreamMessage, now: float) -> bytes:
+            self.notify("received", ip, (message,))
+            if (reply := answer(message, now)) and self.watchers:
+                self.notify("sent", ip, (self._reader().receive_data(reply),))
+            return reply
+
+        return watched
 
     def _reader(self) -> StreamReader:
         return StreamReader(keys=self._keys, label=self._label)

@@ -269,7 +269,8 @@ class Prober:
             return
         if self._table.is_awaited(member.name, now):
             return
-        self._table.suspect(Suspect(member.incarnation, member.name, self._table.own_name), now)
+        accusation = Suspect(member.incarnation, member.name, self._table.own_name)
+        self._table.suspect(accusation, now, tuple(probe.indirect.values()))
 
     def _set_helper(self, name: str, helper: str, now: float) -> None:
         if self.helpers.get(name, "") != helper:

@@ -201,6 +201,11 @@ class PodRoutes:
             return PodRoute(subnet, self._nodes[helper][1], name, helper, subnet6)
         return PodRoute(subnet, self._nodes[name][1], name, "", subnet6)
 
+    def next_hop(self, name: str) -> str:
+        """The node that gets the packets for a node's pods; "" without a route."""
+        routes = map(self._routes.get, self._nodes[name][2] if name in self._nodes else ())
+        return next((each.helper or name for each in routes if each and each.node == name), "")
+
     @property
     def lost(self) -> list[tuple[Prefix, str]]:
         """Subnets of this node that it has to leave to others, with the names of these."""

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
@@ -140,6 +141,7 @@ class GossipNode(NodeNetwork):
             }
         self._planned = planned
         self._has_run = False
+        self._watchers: list[Any] = []
         self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
         self._routes = PodRoutes(
             config.name, network.pod_cidr, network.subnet_len, network.subnet6_of
@@ -169,6 +171,7 @@ class GossipNode(NodeNetwork):
             keys=None if self._keys is None else self._keys.open(env.rng),
             can_relay=lambda record: NodeTags.are_in(record.meta),
         )
+        self._member.watchers = self._watchers
         self._daemon = GossipDaemon(
             self._member,
             machine.sockets,
@@ -438,6 +441,7 @@ class GossipNode(NodeNetwork):
         self._routes.update(self._member.own)
         self._routes.set_helpers(self._member.helpers)
         self._dataplane.change_routes(self._routes.take_changes())
+        self._member.notify()
         for subnet, owner in self._routes.lost:
             self._subnets.leave(subnet, owner, self._now())
 
@@ -446,6 +450,17 @@ class GossipNode(NodeNetwork):
     def detours(self) -> Mapping[str, str]:
         """Nodes with a broken link, and their helpers."""
         return reports.detours(self._member)
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """See ``NodeNetwork``."""
+        from podwire.agents.gossip.parts.protocol import GossipWatcher
+
+        report.listen(self._watchers, watcher := GossipWatcher(report, lambda: self._member))
+        report.beliefs = lambda source: (
+            (each.name, watcher.belief(each, source, self._routes.next_hop(each.name)))
+            for each in self._member.members()
+            if each.name not in report.ignored
+        )
 
     def wants(self) -> Sequence[Wants]:
         """The tunnel and the routes to the members, and the links of the pods."""

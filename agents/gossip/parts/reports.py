@@ -38,7 +38,7 @@ def detours(membership: Membership) -> Mapping[str, str]:
 
 def member_session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:
     """Return the state of a member at the address ``ip`` as a session."""
-    suspected = membership.suspected(member.name)
+    suspected = membership.suspicion(member.name)
     helper = membership.helpers.get(member.name)
     return session(
         GOSSIP,
@@ -47,8 +47,8 @@ def member_session(membership: Membership, member: MemberRecord, ip: int, now: f
         STATES[member.state],
         up=member.state is MemberState.ALIVE,
         error=f"no response on the direct link; {helper} reaches it" if helper else "",
-        timer=("suspicion timeout", suspected[1] - now) if suspected else ("", 0.0),
-        silent_for_s=now - suspected[0] if suspected else 0.0,
+        timer=("suspicion timeout", suspected.until - now) if suspected else ("", 0.0),
+        silent_for_s=now - suspected.since if suspected else 0.0,
     )
 
 
@@ -84,7 +84,8 @@ def path_faults(membership: Membership) -> list[str]:
 def state_change(membership: Membership, name: str, accuser: str) -> str:
     """Return the log's details on a member whose state has changed."""
     text = name if accuser in ("", name) else f"{name} (reported by {accuser})"
-    if (left_s := membership.suspicion_s(name)) is not None:
+    if suspicion := membership.suspicion(name):
+        left_s = suspicion.until - suspicion.since
         text += (
             f"; suspicion timer expires in {format_left(left_s)} or, if others confirm, sooner; "
             "then the member is failed"

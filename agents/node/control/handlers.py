@@ -35,6 +35,7 @@ if TYPE_CHECKING:
         Conversation,
         DroppedFlow,
         NodeState,
+        ProtocolEvent,
         Session,
     )
     from podwire.emulator.host.control.reasons import Reason
@@ -88,6 +89,7 @@ class Handlers:
                 NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.CHANGES: self._changes,
+                NodeMethod.PROTOCOL: self._protocol,
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
@@ -281,6 +283,12 @@ class Handlers:
         async with contextlib.aclosing(changes(self._kernel, self._services, interval_s)) as found:
             async for each in found:
                 yield each
+
+    def _protocol(self, call: Call) -> AsyncGenerator[list[ProtocolEvent], None]:
+        from podwire.agents.node.control.protocol import batches
+
+        now = call.param("now", float) or self._env.clock.time()
+        return batches(self._services, now, call.param("ignored", list))
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

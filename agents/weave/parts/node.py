@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.node import UserspaceSwitch
+    from podwire.agents.pod_network.protocol import Belief, ProtocolReport
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
@@ -138,6 +139,7 @@ class WeaveNode(NodeNetwork):
         self._changed = asyncio.Event()
         self._has_run = False
         self._connected = asyncio.Event()
+        self._watchers: list[Any] = []
         self._create_router()
         self._is_removed = False
         # Containers that need new addresses; set when there are some.
@@ -165,6 +167,7 @@ class WeaveNode(NodeNetwork):
             shown_address=addresses.shown,
             can_connect=addresses.can_connect,
         )
+        self._mesh.watchers = self._watchers
         self._heartbeats = watch_heartbeats(self._mesh, env)
         if network.joining == IN_ORDER:
             self._mesh.on_topology_changed = self._changed.set
@@ -507,6 +510,21 @@ class WeaveNode(NodeNetwork):
             return {}
         names = {peer_name(node): node.name for node in self._nodes}
         return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """See ``NodeNetwork``."""
+        from podwire.agents.weave.parts.protocol import belief, report_message
+        from podwire.agents.weave.parts.sessions import mesh_session
+
+        def beliefs(source: str) -> Iterator[tuple[str, Belief]]:
+            mesh, now = self._mesh, asyncio.get_running_loop().time()
+            for node in (each for each in self._nodes if each.name not in report.ignored):
+                name = peer_name(node)
+                state = mesh_session(node, mesh.connections.get(name), self._last_error(node), now)
+                yield node.name, belief(mesh, name, state, now)
+
+        report.listen(self._watchers, functools.partial(report_message, report))
+        report.beliefs = beliefs
 
     def wants(self) -> Sequence[Wants]:
         """The bridge and its ports, and the connections to the nodes that have not left."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.control_methods import NodeMethod
@@ -39,10 +39,14 @@ if TYPE_CHECKING:
         Conversation,
         DroppedFlow,
         NodeState,
+        ProtocolEvent,
         Session,
     )
     from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.host.control.walks import Reports, Turn, View
+
+# In the error for an unknown method; the releases differ in the rest of the message.
+UNKNOWN_METHOD: Final = "(this process serves:"
 
 
 class OutdatedNodeError(UsageError):
@@ -57,8 +61,7 @@ class NodeClient(TypedClient):
         try:
             return await self._call(method, **params)
         except UsageError as error:
-            # The releases differ in the rest of the message.
-            if "(this process serves:" not in str(error):
+            if UNKNOWN_METHOD not in str(error):
                 raise
             raise OutdatedNodeError(
                 f"an earlier release of Podwire started this cluster; {how_to_restart()} to use "
@@ -147,6 +150,10 @@ class NodeClient(TypedClient):
     def changes(self, interval_s: float) -> AsyncGenerator[bool, None]:
         """Yield True when ``inspect`` has news, and False as a heartbeat every ``interval_s``."""
         return self._stream(NodeMethod.CHANGES, interval_s=float(interval_s))
+
+    def protocol(self, now: float, ignored: list[str]) -> AsyncGenerator[list[ProtocolEvent], None]:
+        """Yield the routing protocol's events about all other peers; ``now`` 0 keeps its clock."""
+        return self._stream(NodeMethod.PROTOCOL, now=now, ignored=ignored)
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.

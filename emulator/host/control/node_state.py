@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Final, NotRequired, Required, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.dns_review import PodResolver
@@ -398,3 +398,24 @@ class NodeState(VersionState):
     enforces_policies: bool
     dns_port: PortImpairment
     resolvers: NotRequired[list[PodResolver]]
+
+
+class ProtocolEvent(TypedDict, total=False):
+    """An event of a routing protocol; docs/diagnosis.md lists the fields of each ``kind``."""
+
+    t: Required[float]
+    kind: Required[str]
+    node: str
+    peer: str
+    text: str
+    tone: str
+    routine: bool
+    state: str
+    source: str
+    update: str
+    via: str
+    label: str
+    since: float
+    until: float
+    count: int
+    links: list[dict[str, object]]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents import networks
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.map.core import actions
@@ -52,9 +53,11 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         members = layout(snapshot, view).groups.get(view.selected, ())
     evidence = snapshot.evidence
     nodes = len(evidence.topology.of_kind("node"))
+    protocol = networks.find(evidence.network).protocol_view if evidence.network else None
     frame = {
         "cluster": seen.cluster,
         "network": evidence.network,
+        "protocol": protocol[0] if protocol else "",
         "heading": _heading(evidence),
         "summary": f"{_how_many(nodes, 'node')}, {_how_many(len(snapshot.findings), 'finding')}",
         "scene": draw(snapshot, view, overlay).to_json(),

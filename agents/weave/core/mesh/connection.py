@@ -33,6 +33,8 @@ class Owner(Protocol):
 
     now: float
     timers: Timers
+    # Called with "sent" or "received", the peer's nickname, and a message with its tag.
+    watchers: list[Callable[[str, str, bytes], None]]
 
     def introduced(self, connection: Connection, introduction: Introduction) -> None:
         """The peer has identified itself; raises MeshError if the connection is not wanted."""
@@ -121,6 +123,7 @@ class Connection:
                     self._owner.introduced(self, Introduction.parse(frame))
                     self._after(HEARTBEAT_S, self._beat)
                 elif frame:
+                    self.notify("received", frame)
                     self._owner.received(self, frame[0], frame[1:])
                 if self.close_reason:
                     # The message before this one ended it.
@@ -137,7 +140,9 @@ class Connection:
         if out or self.peer is None:
             return out
         try:
-            return b"".join([self.wire.emit(message) for message in self.outbox.take()])
+            for message in (messages := self.outbox.take()):
+                self.notify("sent", message)
+            return b"".join(map(self.wire.emit, messages))
         except MeshError as error:
             self.close(error)
             return b""
@@ -155,6 +160,11 @@ class Connection:
         except MeshError as error:
             self.close(error)
         self._owner.has_output(self)
+
+    def notify(self, kind: str, message: bytes = bytes((Tag.HEARTBEAT,))) -> None:
+        """Call the mesh's ``watchers``."""
+        for watcher in self._owner.watchers:
+            watcher(kind, self.peer.nickname if self.peer else "", message)
 
     def close(self, error: MeshError) -> None:
         """End the connection."""

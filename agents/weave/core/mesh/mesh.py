@@ -104,6 +104,7 @@ class Mesh:
         self.expected = 0
         # Called when routes may have changed.
         self.on_topology_changed: Callable[[], None] = _nothing
+        self.watchers: list[Callable[[str, str, bytes], None]] = []
         uid = rng.getrandbits(64) or 1
         own = Peer(name, nickname, uid, short_id=rng.getrandbits(SHORT_ID_BITS))
         self._name = name

@@ -94,8 +94,9 @@ class SleeveLink:
         on_silent: Callable[[], None],
         on_output: Callable[[SleeveLink], None],
         patience_s: float = 0.0,
+        on_heartbeat: Callable[[str], None] = lambda kind: None,
     ) -> None:
-        self._patience_s = patience_s
+        self._patience_s, self._on_heartbeat = patience_s, on_heartbeat
         self._own, self._neighbour = own, neighbour
         self._heartbeat = _OWN_HEADER + uid.to_bytes(8, "big")
         self._key = key is not None
@@ -158,6 +159,7 @@ class SleeveLink:
         self._armed[what] = self._timers.at(self._clock() + seconds, call)
 
     def _beat(self) -> None:
+        self._on_heartbeat("sent")
         self.send(self._own, self._neighbour, self._heartbeat)
         self._arm_heartbeat()
         if self._patience_s and not self._tries:
@@ -297,6 +299,7 @@ class SleeveLink:
         elif len(frame) != HEARTBEAT_SIZE:
             self._reply(SIZE_ARRIVES, (len(frame) - HEADER_LEN).to_bytes(2, "big"))
         elif frame == self._heartbeat:
+            self._on_heartbeat("received")
             was_known, self.address = self.address is not None, address
             self._heard_at = self._clock()
             if not self.is_heard:

@@ -49,6 +49,7 @@ def start_sleeve(mesh: Mesh, connection: Connection, remote: Introduction) -> No
         on_silent=silent,
         on_output=mesh.data_plane.has_output,
         patience_s=mesh.patience_s,
+        on_heartbeat=connection.notify,
     )
     mesh.data_plane.add(remote.peer.name, link)
     link.start()
