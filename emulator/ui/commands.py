@@ -32,10 +32,12 @@ class ProbeRequest(NamedTuple):
     target: str
     udp: bool
     namespace: str
+    version: int
 
     def arguments(self, cluster: str) -> list[str]:
         """Return the arguments of the equivalent command."""
         options = [*_options(cluster, self.namespace), *(["--udp"] if self.udp else [])]
+        options += [f"-{self.version}"] if self.version else []
         return ["trace", *options, self.source, self.target]
 
 
@@ -57,11 +59,15 @@ def probe_request(body: bytes) -> ProbeRequest:
     udp, namespace = fields.get("udp", False), fields.get("namespace", "")
     if not isinstance(udp, bool):
         raise UsageError(f"udp: expected true or false, got {udp!r}")
+    version = fields.get("version", 0)
+    if type(version) is not int or version not in (0, 4, 6):
+        raise UsageError(f"version: expected 4, 6, or 0 for the client's choice, got {version!r}")
     return ProbeRequest(
         _name("source", fields.get("source")),
         _name("target", fields.get("target")),
         udp,
         "default" if namespace == "" else _name("namespace", namespace),
+        version,
     )
 
 

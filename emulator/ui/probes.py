@@ -41,6 +41,7 @@ class Probes:
                 wanted.target,
                 namespace=wanted.namespace,
                 udp=wanted.udp,
+                version=wanted.version,
             )
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)

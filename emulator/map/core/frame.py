@@ -58,6 +58,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "cluster": seen.cluster,
         "network": evidence.network,
         "protocol": protocol[0] if protocol else "",
+        "versions": list(evidence.versions),
         "heading": _heading(evidence),
         "summary": f"{_how_many(nodes, 'node')}, {_how_many(len(snapshot.findings), 'finding')}",
         "scene": draw(snapshot, view, overlay).to_json(),

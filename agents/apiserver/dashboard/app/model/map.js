@@ -32,6 +32,7 @@
  * @property {{text: string, action: Action}[]} faults
  * @property {boolean} can_act
  * @property {string} cluster
+ * @property {number[]} versions The IP versions of pods and Services.
  */
 
 /** The layers, in the order of their keys 1 to 4. */

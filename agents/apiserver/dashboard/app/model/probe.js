@@ -20,8 +20,12 @@ const quoted = (word) =>
   /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`;
 
 /** Returns the command that sends the same probe. */
-export function commandOf({ source, target, udp, namespace }, cluster) {
-  const options = [udp ? ["--udp"] : [], namespace === DEFAULT_NAMESPACE ? [] : ["-n", namespace]];
+export function commandOf({ source, target, udp, namespace, version }, cluster) {
+  const options = [
+    udp ? ["--udp"] : [],
+    version ? [`-${version}`] : [],
+    namespace === DEFAULT_NAMESPACE ? [] : ["-n", namespace],
+  ];
   const words = ["podwire", "trace", "--name", cluster, source, target, ...options.flat()];
   return words.map(quoted).join(" ");
 }

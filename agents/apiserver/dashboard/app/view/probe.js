@@ -7,6 +7,11 @@ import { currentRoute } from "./links.js";
 import { resultView, stageView } from "./stages.js";
 
 const PLAY_MS = 1800;
+const FAMILIES = [
+  [0, "Preferred family"],
+  [4, "IPv4"],
+  [6, "IPv6"],
+];
 const STEP_KEYS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
 
 /**
@@ -73,6 +78,16 @@ class ProbePanel {
     target: endpointField("target", "To", "Service:port, pod, IP or URL", () => this.#drawForm()),
   };
   #udp = h("input", { type: "checkbox", id: "probe-udp", onchange: () => this.#drawForm() });
+  #family = h(
+    "select",
+    {
+      id: "probe-family",
+      "aria-label": "IP family",
+      hidden: true,
+      onchange: () => this.#drawForm(),
+    },
+    FAMILIES.map(([value, title]) => h("option", { value }, title)),
+  );
   #send = h("button", { type: "submit", class: "main", id: "probe-send" });
   #command = h("code", { id: "probe-command" });
   #hint = h("p", { class: "soft hint" });
@@ -102,7 +117,8 @@ class ProbePanel {
       event.preventDefault();
       this.#submit();
     };
-    const row = h("div", { class: "probe-send" }, this.#send, h("label", {}, this.#udp, " UDP"));
+    const udp = h("label", {}, this.#udp, " UDP");
+    const row = h("div", { class: "probe-send" }, this.#send, udp, this.#family);
     this.element = h(
       "div",
       { class: "probe" },
@@ -118,16 +134,14 @@ class ProbePanel {
     this.#drawProbe();
   }
 
-  /**
-   * @param {{can_act: boolean, cluster: string,
-   *   endpoints: {sources: Endpoint[], targets: Endpoint[]}}} frame
-   */
-  update({ can_act: canAct, cluster, endpoints }) {
+  /** @param {import("../model/map.js").Frame} frame The newest frame. */
+  update({ can_act: canAct, cluster, endpoints, versions }) {
     // After a reload, the URL names a probe whose stages this page no longer has.
     if (!this.#hasFrame && !kept && currentRoute().query.probe) this.#clear();
     this.#hasFrame = true;
     this.#canAct = canAct;
     this.#cluster = cluster;
+    this.#family.hidden = versions.length < 2;
     this.#fields.source.offer(endpoints.sources);
     this.#fields.target.offer(endpoints.targets);
     this.#drawForm();
@@ -152,7 +166,7 @@ class ProbePanel {
   #request() {
     const { source, target } = this.#fields;
     const ends = argumentsOf(source.value(), target.value(), currentRoute().query.namespace);
-    return { ...ends, udp: this.#udp.checked };
+    return { ...ends, udp: this.#udp.checked, version: Number(this.#family.value) };
   }
 
   async #submit() {
