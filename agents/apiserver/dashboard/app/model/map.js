@@ -15,6 +15,7 @@
  * @property {number} packets_per_s
  * @property {number} bytes_per_s
  * @property {number} drops_per_s
+ * @property {boolean} [is_unanswered] Requests get no reply, although no node reports a drop.
  *
  * @typedef {object} Frame One line of the stream `podwire/map`.
  * @property {string} heading

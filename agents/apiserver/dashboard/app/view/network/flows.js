@@ -5,7 +5,13 @@ import { tree } from "../patch.js";
 import { nothing, subject } from "./parts.js";
 
 /** @param {import("../../model/map.js").Flow} flow */
-export const hasDrops = (flow) => flow.drops_per_s > 0;
+export const hasDrops = (flow) => flow.drops_per_s > 0 || Boolean(flow.is_unanswered);
+
+/** @param {import("../../model/map.js").Flow} flow */
+function dropsOf({ drops_per_s, is_unanswered }) {
+  if (drops_per_s > 0) return `${rate(drops_per_s).trim()}/s`;
+  return is_unanswered ? "no reply" : "0";
+}
 
 /**
  * @param {import("../../model/map.js").Flow[]} flows
@@ -42,9 +48,7 @@ export function flowTable(flows, controls) {
         `${rate(flow.bytes_per_s)}B/s`,
         tree("span", { class: "line soft" }, `${rate(flow.packets_per_s)}pkt/s`),
       ),
-      hasDrops(flow)
-        ? tree("td", { class: "number drops" }, `${rate(flow.drops_per_s).trim()}/s`)
-        : tree("td", { class: "number soft" }, "0"),
+      tree("td", { class: `number ${hasDrops(flow) ? "drops" : "soft"}` }, dropsOf(flow)),
     );
   const head = ["Flow", "Rate", "Drops"].map((title, index) =>
     tree("th", { scope: "col", class: index > 0 && "number" }, title),
