@@ -1,4 +1,4 @@
-// The stream of the map's frames, and the actions on the map.
+// The streams of the map's frames and of the protocol's events, and the actions on the map.
 
 import { ApiError, brokenOff, request } from "./client.js";
 import { Pause } from "./pause.js";
@@ -17,7 +17,7 @@ export class MapStream {
 
   /**
    * @param {AbortSignal} signal Closes the stream permanently.
-   * @param {(frame: import("../model/map.js").Frame) => void} onFrame
+   * @param {(line: any) => void} onFrame Receives each frame, or each line of events.
    * @param {(error: ApiError | null) => void} onError The last frame is no longer current; the
    *   error is null if that is because the tab is hidden.
    */
@@ -29,6 +29,10 @@ export class MapStream {
     document.addEventListener("visibilitychange", () => this.#reopen(), { signal });
   }
 
+  get isShowing() {
+    return this.#query !== "";
+  }
+
   /** Switches to the view with this query. */
   show(query) {
     if (query === this.#query) return;
@@ -38,7 +42,7 @@ export class MapStream {
 
   #reopen() {
     this.#stop.abort();
-    if (this.#signal.aborted) return;
+    if (this.#signal.aborted || !this.isShowing) return;
     this.#stop = new AbortController();
     if (document.hidden) this.#onError(null);
     else this.#run(`podwire/map?${this.#query}`, this.#stop.signal);

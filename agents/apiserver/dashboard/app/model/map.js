@@ -34,6 +34,7 @@
  * @property {boolean} can_act
  * @property {string} cluster
  * @property {number[]} versions The IP versions of pods and Services.
+ * @property {string} [protocol] The name of the pod network's protocol, if it has a view.
  */
 
 /** The layers, in the order of their keys 1 to 4. */
@@ -65,6 +66,20 @@ export function streamQuery(query, namespace) {
   for (const name of ["selected", "opened", "probe", "step"])
     if (query[name]) found.set(name, query[name]);
   return found.toString();
+}
+
+/**
+ * Returns the query of the protocol's stream that brings the selected node onto the ring of a large
+ * cluster, or "" if the ring can stay as it is.
+ *
+ * @param {Record<string, string>} query
+ * @param {Frame} frame
+ * @param {{nodes?: string[], omitted?: number} | null} ring
+ */
+export function protocolQuery({ selected = "" }, { endpoints }, ring) {
+  const isNode = isMachine(selected) && endpoints.sources.some(({ key }) => key === selected);
+  const isMissing = isNode && ring?.omitted && !ring.nodes?.includes(nameOf(selected));
+  return isMissing ? String(new URLSearchParams({ protocol: nameOf(selected) })) : "";
 }
 
 /** Returns the name in a key: `web` for `service/default/web`. */

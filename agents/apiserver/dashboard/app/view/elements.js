@@ -31,7 +31,7 @@ export function setText(element, text) {
  * @param {KeyboardEvent} event
  */
 export function isShortcut({ target, ctrlKey, metaKey, altKey }) {
-  const fields = "input:not([type=checkbox]), textarea, select";
+  const fields = "input:not([type=checkbox], [type=range]), textarea, select";
   const isTyping = target instanceof Element && target.matches(fields);
   return !(isTyping || ctrlKey || metaKey || altKey || document.querySelector("dialog"));
 }

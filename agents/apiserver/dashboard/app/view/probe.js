@@ -68,6 +68,7 @@ class ProbePanel {
   #isQueued = false;
   #sent = "";
   #canAct = false;
+  #isLive = true;
   #cluster = "";
   #hasFrame = false;
   #signal;
@@ -159,6 +160,15 @@ class ProbePanel {
     (empty?.input ?? this.#send).focus();
   }
 
+  /** A probe runs in the present, so none is sent or followed while the map shows the past. */
+  setLive(isLive) {
+    if (isLive === this.#isLive) return;
+    this.#isLive = isLive;
+    this.#pause();
+    for (const part of [this.#result, this.#controls, this.#stages]) part.inert = !isLive;
+    this.#drawForm();
+  }
+
   #button(name, text, label, onclick) {
     return h("button", { type: "button", id: `probe-${name}`, "aria-label": label, onclick }, text);
   }
@@ -170,7 +180,7 @@ class ProbePanel {
   }
 
   async #submit() {
-    if (!this.#canAct) return;
+    if (!this.#canAct || !this.#isLive) return;
     this.#isQueued = this.#isSending && JSON.stringify(this.#request()) !== this.#sent;
     if (this.#isSending) return;
     this.#clear();
@@ -245,7 +255,7 @@ class ProbePanel {
   #press(event) {
     const by = STEP_KEYS[event.key];
     const isModified = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
-    if (!by || !kept || isModified || event.defaultPrevented) return;
+    if (!by || !kept || !this.#isLive || isModified || event.defaultPrevented) return;
     const isInside = this.element.closest("[role=tabpanel]")?.contains(event.target);
     if (isInside ? event.target.closest("input") : event.target !== document.body) return;
     event.preventDefault();
@@ -255,7 +265,7 @@ class ProbePanel {
   /** Handles a click on a stage's heading here, or on its number on the map. */
   #click(event) {
     const step = event.target.closest?.(".probe-badge, .stage-heading")?.dataset.step;
-    if (step === undefined || !kept) return;
+    if (step === undefined || !kept || !this.#isLive) return;
     event.stopPropagation();
     this.#pause();
     this.#go(Number(step) === this.#step ? null : Number(step));
@@ -268,13 +278,13 @@ class ProbePanel {
     const isSent = !isComplete || JSON.stringify(asked) === this.#sent;
     setText(this.#command, kept && isSent ? kept.command : typed);
     setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
-    this.#send.disabled = !this.#canAct;
+    this.#send.disabled = !this.#canAct || !this.#isLive;
     const hint = this.#canAct
       ? "Type or choose both ends, or select them on the map. Without a port, the probe is a ping."
       : "This map is read-only. Run the command in a terminal, or open the map with podwire ui " +
         "(Docker Compose: docker compose exec ui podwire ui).";
-    setText(this.#hint, hint);
-    this.#hint.hidden = Boolean(kept);
+    setText(this.#hint, this.#isLive ? hint : "This is the past. Press Live to send a probe.");
+    this.#hint.hidden = Boolean(kept) && this.#isLive;
   }
 
   #drawProbe() {

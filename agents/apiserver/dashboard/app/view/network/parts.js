@@ -6,6 +6,7 @@ import { tree } from "../patch.js";
  * @typedef {object} Controls What a tab can ask of the page.
  * @property {string} selected The key of the selection.
  * @property {(key: string) => void} select
+ * @property {"live" | "past" | "saved"} moment What the tab shows.
  * @property {((action: import("../../model/map.js").Action) => void) | null} act Null while no
  *   action is possible.
  * @property {(role: "source" | "target", key: string) => void} probe
@@ -46,7 +47,7 @@ export function subject(controls, key, ...children) {
  * @param {boolean} canAct
  * @param {Controls} controls
  */
-export function actionRow(action, canAct, { act }) {
+export function actionRow(action, canAct, { act, moment }) {
   const { label, command } = action;
   const button = {
     type: "button",
@@ -57,13 +58,12 @@ export function actionRow(action, canAct, { act }) {
   return tree(
     "div",
     { class: "action", "data-key": command },
-    canAct ? tree("button", button, label) : tree("span", {}, label),
+    canAct && moment !== "saved" ? tree("button", button, label) : tree("span", {}, label),
     commandLine(command),
   );
 }
 
-/** Explains why there are no buttons. */
-export const READ_ONLY = tree(
+const READ_ONLY = tree(
   "p",
   { class: "soft hint" },
   "This map is read-only. Open it with ",
@@ -72,3 +72,18 @@ export const READ_ONLY = tree(
   tree("code", {}, "docker compose exec ui podwire ui"),
   ".",
 );
+
+/**
+ * Explains why no action is possible, if that is so.
+ *
+ * @param {boolean} canAct
+ * @param {Controls} controls
+ */
+export function whyNoActions(canAct, { moment }) {
+  if (moment === "live") return !canAct && READ_ONLY;
+  const text =
+    moment === "past"
+      ? "This is the past. Press Live to act on the cluster."
+      : "This is a recording, without a connection to the cluster.";
+  return tree("p", { class: "soft hint" }, text);
+}

@@ -2,7 +2,7 @@
 
 import { isMachine } from "../../model/map.js";
 import { tree } from "../patch.js";
-import { READ_ONLY, actionRow, nothing, section } from "./parts.js";
+import { actionRow, nothing, section, whyNoActions } from "./parts.js";
 
 /** @param {import("../../model/map.js").DetailTable} table */
 function tableOf({ title, columns, rows }) {
@@ -24,6 +24,11 @@ function tableOf({ title, columns, rows }) {
  * @param {import("./parts.js").Controls} controls
  */
 export function detailsTab({ details, endpoints, can_act }, controls) {
+  const isLive = controls.moment === "live";
+  if (!isLive && (!details || (controls.selected && controls.selected !== details.key))) {
+    const text = "A recording has the details only of what was selected at the time.";
+    return [nothing(text), whyNoActions(can_act, controls)];
+  }
   if (!details) {
     return [
       nothing(
@@ -36,12 +41,13 @@ export function detailsTab({ details, endpoints, can_act }, controls) {
   const { key, title, actions, tables } = details;
   const probe = (role, choices, text) =>
     can_act &&
+    isLive &&
     choices.some((choice) => choice.key === key) &&
     tree("button", { type: "button", onclick: () => controls.probe(role, key) }, text);
   return [
     tree("h2", { class: "selection" }, title),
     ...actions.map((action) => actionRow(action, can_act, controls)),
-    !can_act && actions.length > 0 && READ_ONLY,
+    actions.length > 0 && whyNoActions(can_act, controls),
     tree(
       "div",
       { class: "probe-ends" },

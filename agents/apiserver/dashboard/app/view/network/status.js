@@ -3,7 +3,7 @@
 import { countdown } from "../../model/map.js";
 import { tree } from "../patch.js";
 import { flowTable, hasDrops } from "./flows.js";
-import { READ_ONLY, actionRow, commandLine, nothing, section, subject } from "./parts.js";
+import { actionRow, commandLine, nothing, section, subject, whyNoActions } from "./parts.js";
 
 // The Flows tab has all of them.
 const MAX_FLOWS = 3;
@@ -69,6 +69,6 @@ export function statusTab(frame, controls, now) {
         ? list("happenings", events.map(event))
         : nothing("Changes appear here while the map is open."),
     ),
-    !can_act && READ_ONLY,
+    whyNoActions(can_act, controls),
   ];
 }

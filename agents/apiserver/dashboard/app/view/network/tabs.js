@@ -9,10 +9,11 @@ import { h, setText } from "../elements.js";
  * @param {(name: string) => void} onChoose
  */
 export function tabsView(tabs, onChoose) {
-  const parts = tabs.map(({ name, title, content }, index) => {
+  const parts = tabs.map(({ name, title, content }) => {
     const onkeydown = ({ key }) => {
+      const index = offered().indexOf(named(name));
       const next = { ArrowLeft: index - 1, ArrowRight: index + 1, Home: 0, End: -1 }[key];
-      const other = next === undefined ? undefined : parts.at(next % parts.length);
+      const other = next === undefined ? undefined : offered().at(next % offered().length);
       other?.button.focus();
       other?.button.click();
     };
@@ -25,10 +26,15 @@ export function tabsView(tabs, onChoose) {
     return { name, badge, button, panel: h("div", labelled, content) };
   });
   const buttons = parts.map(({ button }) => button);
-  const named = (name) => parts.find((part) => part.name === name) ?? parts[0];
+  const offered = () => parts.filter(({ button }) => !button.hidden);
+  const named = (name) => offered().find((part) => part.name === name) ?? offered()[0];
   return {
     list: h("div", { role: "tablist", "aria-label": "Side panel" }, buttons),
     panels: parts.map(({ panel }) => panel),
+    /** Adds a tab to the list, or removes it. The first tab in the list is the default. */
+    offer(name, isOffered) {
+      for (const part of parts) if (part.name === name) part.button.hidden = !isOffered;
+    },
     show(name) {
       for (const part of parts) {
         const isShown = part === named(name);

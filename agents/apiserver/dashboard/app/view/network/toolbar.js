@@ -1,6 +1,6 @@
 // The toolbar above the map: heading, state of the connection, layers and theme.
 
-import { LAYERS } from "../../model/map.js";
+import { LAYERS, countdown } from "../../model/map.js";
 import { h, setText } from "../elements.js";
 import { themeSwitch } from "../theme.js";
 
@@ -9,7 +9,11 @@ const STATES = {
   live: ["good", "Live"],
   stale: ["busy", "Partly out of date"],
   lost: ["bad", "Not live"],
+  paused: ["busy", "Paused"],
+  replay: ["busy", "Replay"],
 };
+
+/** @typedef {keyof STATES} Connection */
 
 /** @param {(layer: string) => void} onToggle */
 export function toolbarView(onToggle) {
@@ -27,17 +31,19 @@ export function toolbarView(onToggle) {
     element: h("header", { class: "toolbar" }, heading, summary, state, layers, themeSwitch()),
     /**
      * @param {import("../../model/map.js").Frame | null} frame
-     * @param {keyof STATES} connection
-     * @param {string[]} shownLayers
+     * @param {Connection} connection
+     * @param {number | null} age How many seconds ago the shown moment was, if it is not live.
+     * @param {string[] | null} shownLayers Null if they cannot be changed.
      */
-    update(frame, connection, shownLayers) {
+    update(frame, connection, age, shownLayers) {
       setText(heading, frame?.heading ?? "Network");
       setText(summary, frame?.summary ?? "");
       const [level, text] = STATES[connection];
       state.className = `state ${level}`;
-      setText(state, text);
+      setText(state, age === null ? text : `${text}: ${countdown(age)} ago`);
+      layers.hidden = !shownLayers;
       for (const toggle of toggles)
-        toggle.ariaPressed = String(shownLayers.includes(toggle.dataset.layer));
+        toggle.ariaPressed = String(shownLayers?.includes(toggle.dataset.layer));
     },
   };
 }

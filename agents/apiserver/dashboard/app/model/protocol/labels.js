@@ -1,0 +1,135 @@
+// Names that fit into nodes, and places for labels that cover neither a node nor each other.
+
+import { RIM, distance, pointAt } from "./geometry.js";
+
+/**
+ * @typedef {import("./geometry.js").Point} Point
+ * @typedef {(text: string, size: number) => number} Measure Returns the width of a text.
+ * @typedef {{x: number, y: number, width: number, height: number, text: string}} Box By its center.
+ */
+
+export const LABEL_SIZE = 13;
+const HEIGHT = 21;
+const PADDING = 7;
+const GAP = 2;
+// The directions in which a node's tag is tried, in radians from the outward one.
+const TURNS = [0, 0.35, -0.35, 0.7, -0.7, 1.1, -1.1, 1.5, -1.5];
+const NAME_SIZES = [16, 15, 14, 13, 12];
+
+/**
+ * Returns the text inside each node: its name, the part that differs, or else its position.
+ *
+ * @param {string[]} names
+ * @param {number} radius
+ * @param {Measure} measure
+ */
+export function shortNames(names, radius, measure) {
+  const prefixes = [...(names[0] ?? "").matchAll(/[-._]/g)].map(({ input, index }) =>
+    input.slice(0, index + 1),
+  );
+  const prefix = prefixes.findLast((each) => names.every((name) => name.startsWith(each))) ?? "";
+  const positions = names.map((_, index) => String(index + 1));
+  for (const texts of [names, names.map((name) => name.slice(prefix.length))]) {
+    const fits = (size) => texts.every((text) => measure(text, size) <= 2 * radius - 8);
+    const size = NAME_SIZES.find(fits);
+    if (size) return { texts, size, isPosition: false };
+  }
+  return { texts: positions, size: 12, isPosition: true };
+}
+
+/** Gives each label the first free place; so the most important ones must come first. */
+export class Labels {
+  /** @type {Box[]} */
+  #taken = [];
+  #ring;
+  #measure;
+
+  /**
+   * @param {import("./geometry.js").Ring} ring
+   * @param {Measure} measure
+   */
+  constructor(ring, measure) {
+    this.#ring = ring;
+    this.#measure = measure;
+  }
+
+  /** Places the first of the texts that fits next to a node, preferably outside the ring. */
+  atNode(name, ...texts) {
+    const { center, radius } = this.#ring;
+    const [x, y] = this.#ring.place(name);
+    const outward = Math.atan2(y - center[1], x - center[0]);
+    return this.#first(texts, (width) =>
+      TURNS.map((turn) => {
+        const [right, down] = [Math.cos(outward + turn), Math.sin(outward + turn)];
+        const reach = radius + RIM + GAP;
+        // The box's nearest point lies on the ray from the node.
+        const side = (part) => Math.max(-1, Math.min(1, 4 * part));
+        return [
+          x + reach * right + (side(right) * width) / 2,
+          y + reach * down + (side(down) * HEIGHT) / 2,
+        ];
+      }),
+    );
+  }
+
+  /**
+   * Places a text on a curve, near the given share of it.
+   *
+   * @param {Point[]} points
+   */
+  onCurve(points, text, share = 0.5) {
+    const shares = [0, -0.1, 0.1, -0.2, 0.2, -0.3, 0.3].map((offset) => share + offset);
+    const on = shares
+      .filter((each) => each > 0.05 && each < 0.9)
+      .map((each) => pointAt(points, each));
+    const [x, y] = pointAt(points, share);
+    const { center } = this.#ring;
+    const length = distance([x, y], center) || 1;
+    const [right, down] = [(center[0] - x) / length, (center[1] - y) / length];
+    const beside = (width) => [x + (right * width) / 2, y + down * HEIGHT * 0.8];
+    // A label on a short curve would hide it.
+    const isShort = (width) => distance(points[0], points[points.length - 1]) < width + 40;
+    return this.#first([text], (width) =>
+      isShort(width) ? [beside(width), ...on] : [...on, beside(width)],
+    );
+  }
+
+  /** Keeps later labels away from a symbol. */
+  reserve(point, size) {
+    const [x, y] = point;
+    this.#taken.push({ x, y, width: size, height: size, text: "" });
+  }
+
+  /** @returns {Box | null} */
+  #first(texts, placesFor) {
+    for (const text of texts) {
+      // With all digits equally wide, a countdown stays in its place.
+      const width = Math.ceil(this.#measure(text.replace(/\d/g, "0"), LABEL_SIZE)) + 2 * PADDING;
+      const boxes = placesFor(width).map(([x, y]) => ({ x, y, width, height: HEIGHT, text }));
+      const box = boxes.find((each) => this.#isFree(each));
+      if (!box) continue;
+      this.#taken.push(box);
+      return box;
+    }
+    return null;
+  }
+
+  /** @param {Box} box */
+  #isFree({ x, y, width, height }) {
+    const ring = this.#ring;
+    const gapTo = (/** @type {Point} */ [toX, toY]) =>
+      Math.hypot(
+        Math.max(0, Math.abs(toX - x) - width / 2),
+        Math.max(0, Math.abs(toY - y) - height / 2),
+      );
+    const isApart = (other) =>
+      Math.abs(other.x - x) >= (other.width + width) / 2 + GAP ||
+      Math.abs(other.y - y) >= (other.height + height) / 2 + GAP;
+    return (
+      Math.min(x, ring.width - x) >= width / 2 + 1 &&
+      Math.min(y, ring.height - y) >= height / 2 + 1 &&
+      [...ring.places.values()].every((point) => gapTo(point) >= ring.radius + RIM - 1) &&
+      this.#taken.every(isApart)
+    );
+  }
+}

@@ -1,0 +1,160 @@
+// The state of a protocol at one moment: the result of all events until then.
+
+import { isHeadline, isStory } from "./events.js";
+
+/**
+ * @typedef {import("./events.js").Event} Event
+ *
+ * @typedef {object} Member The last events of a node; beliefs and routes are keyed by peer.
+ * @property {Event | null} status
+ * @property {Map<string, Event>} beliefs
+ * @property {Map<string, Event>} routes
+ * @property {Map<string, Event>} timers
+ *
+ * @typedef {object} Update A piece of information that spreads from node to node.
+ * @property {Event} origin
+ * @property {Map<string, Event>} knowers The event with which each node learned it.
+ * @property {number} lastAt
+ */
+
+// A partition of the largest ring starts about three updates for each node.
+const MAX_UPDATES = 256;
+// An update that starts again after this time is another one with the same name.
+const UPDATE_LIFE_S = 30;
+const MAX_LOG = 60;
+// For this long, a missed reply does not replace a headline about a belief.
+const HEADLINE_KEPT_S = 3;
+/** @type {string[]} */
+const NO_NODES = [];
+
+export class ProtocolState {
+  /** @type {Event | null} */
+  ring = null;
+  /** @type {Event | null} The injected link faults. */
+  links = null;
+  /** @type {Event | null} Set while no events are recorded. */
+  gap = null;
+  /** @type {Map<string, Member>} */
+  members = new Map();
+  /** @type {Map<string, Update>} Oldest first. */
+  updates = new Map();
+  /** @type {Event[]} The story, oldest first; an update appears only with its origin. */
+  log = [];
+  /** @type {Event | null} */
+  headline = null;
+
+  /** The names on the ring. */
+  get nodes() {
+    return this.ring?.nodes ?? NO_NODES;
+  }
+
+  /** Whether a node's beliefs are current. */
+  isUp(name) {
+    return this.members.get(name)?.status?.state === "up";
+  }
+
+  /** @param {Event} event */
+  apply(event) {
+    const { kind, peer } = event;
+    const isDetail = this.#isDetail(event);
+    if (kind === "ring") this.#setRing(event);
+    else if (kind === "links") this.links = event;
+    else if (kind === "gap") this.gap = event;
+    else if (kind === "resumed" || kind === "opened") this.gap = null;
+    else if (event.node) {
+      const member = this.#member(event.node);
+      const { beliefs, routes, timers } = member;
+      if (kind === "status") member.status = event;
+      if (kind === "reset") [beliefs, routes, timers].forEach((table) => table.clear());
+      if (kind === "belief") store(beliefs, peer, event.state && event);
+      if (kind === "route") store(routes, peer, event.via && event);
+      if (kind === "timer") store(timers, `${event.label} ${peer}`, event.until && event);
+    }
+    const isKnown = this.#spread(event);
+    if (!isStory(event) || isKnown || isDetail) return;
+    if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
+    // What repeats, such as the probes over a cut link, appears only with its last occurrence.
+    this.log = [...this.log.filter(({ text }) => text !== event.text), event].slice(-MAX_LOG);
+  }
+
+  /**
+   * Returns the events that restore this state, without its story.
+   *
+   * @returns {Event[]}
+   */
+  snapshot() {
+    const tables = [...this.members.values()].flatMap(({ status, beliefs, routes, timers }) => [
+      status,
+      ...[beliefs, routes, timers].flatMap((table) => [...table.values()]),
+    ]);
+    return [this.ring, this.links, this.gap, ...tables]
+      .flatMap((event) => (event ? [{ ...event, update: "", text: "" }] : []))
+      .sort((one, other) => one.at - other.at);
+  }
+
+  /**
+   * Whether the picture and the beliefs say enough about an event, which is not yet applied.
+   *
+   * @param {Event} event
+   */
+  #isDetail({ kind, node, peer, via }) {
+    if (kind !== "route") return kind === "sent" || kind === "timer";
+    const before = this.members.get(node)?.routes.get(peer)?.via;
+    return [before, via].every((hop) => !hop || hop === peer);
+  }
+
+  /** @param {Event} event */
+  #setRing(event) {
+    this.ring = event;
+    for (const name of this.members.keys())
+      if (!this.nodes.includes(name)) this.members.delete(name);
+  }
+
+  #member(name) {
+    const empty = () => ({
+      status: null,
+      beliefs: new Map(),
+      routes: new Map(),
+      timers: new Map(),
+    });
+    const member = this.members.get(name) ?? empty();
+    this.members.set(name, member);
+    return member;
+  }
+
+  /**
+   * Counts the node among those that know the event's update; returns whether another did before.
+   *
+   * @param {Event} event
+   */
+  #spread(event) {
+    const { update: name, node, at, source } = event;
+    if (!name || event.routine) return false;
+    let update = this.updates.get(name);
+    const isKnown = update !== undefined && (Boolean(source) || at - update.lastAt < UPDATE_LIFE_S);
+    if (!update || !isKnown) {
+      update = { origin: event, knowers: new Map(), lastAt: at };
+      this.updates.delete(name);
+      this.updates.set(name, update);
+      if (this.updates.size > MAX_UPDATES) this.updates.delete([...this.updates.keys()][0]);
+    }
+    if (!update.knowers.has(node)) update.knowers.set(node, event);
+    update.lastAt = at;
+    return isKnown;
+  }
+}
+
+/**
+ * @param {Event} event
+ * @param {Event | null} headline
+ */
+function replaces({ kind, at, update }, headline) {
+  if (!headline || at - headline.at > HEADLINE_KEPT_S) return true;
+  const isMinor = kind === "note" && !update;
+  return !isMinor || !(headline.update || headline.kind === "belief");
+}
+
+function store(table, key, event) {
+  if (event) table.set(key, event);
+  else table.delete(key);
+}

@@ -1,0 +1,140 @@
+// What a protocol's state means: who disagrees, which timers run, and which way packets go.
+
+/**
+ * @typedef {import("./events.js").Event} Event
+ * @typedef {import("./state.js").ProtocolState} State
+ * @typedef {{state: string, tone: string, holders: string[]}} Opinion
+ * @typedef {{hops: string[], arrives: boolean}} Path
+ */
+
+// An update stays in view for this long after the last node has learned it.
+const UPDATE_SHOWN_S = 4;
+const SEVERITY = ["bad", "warn", "neutral", "good"];
+
+/** @param {State} state */
+export const upNodes = (state) => state.nodes.filter((name) => state.isUp(name));
+
+/**
+ * Returns what the other running nodes believe of a node, the worst first.
+ *
+ * @param {State} state
+ * @returns {Opinion[]}
+ */
+export function opinionsOf(state, name) {
+  const opinions = new Map();
+  for (const holder of upNodes(state)) {
+    const { state: word, tone = "neutral" } = state.members.get(holder)?.beliefs.get(name) ?? {};
+    if (holder === name || !word) continue;
+    if (!opinions.has(word)) opinions.set(word, { state: word, tone, holders: [] });
+    opinions.get(word).holders.push(holder);
+  }
+  return [...opinions.values()].sort((a, b) => SEVERITY.indexOf(a.tone) - SEVERITY.indexOf(b.tone));
+}
+
+/**
+ * Returns the doubts that these nodes have from their own observation, and not from hearsay.
+ * A peer that a detour reaches is not in doubt.
+ *
+ * @param {State} state
+ * @param {string[]} viewers
+ */
+export const ownDoubts = (state, viewers) =>
+  viewers
+    .flatMap((name) => [...(state.members.get(name)?.beliefs.values() ?? [])])
+    .filter(({ tone, source }) => tone === "warn" && !source)
+    .filter(({ node, peer }) => (state.members.get(node)?.routes.get(peer)?.via ?? peer) === peer)
+    .sort((one, other) => one.at - other.at);
+
+/**
+ * Returns for each node the timer about it that expires first. A routine timer, which each
+ * heartbeat restarts, counts only after half of its time.
+ *
+ * @param {State} state
+ * @param {string[]} owners
+ * @returns {Map<string, Event & {since: number, until: number}>}
+ */
+export function runningTimers(state, owners, time) {
+  const first = new Map();
+  for (const owner of owners)
+    for (const timer of state.members.get(owner)?.timers.values() ?? []) {
+      const { peer, routine, t, since = t, until = 0 } = timer;
+      const isDue = !routine || time > (since + until) / 2;
+      if (isDue && until < (first.get(peer)?.until ?? Infinity))
+        first.set(peer, { ...timer, since });
+    }
+  return first;
+}
+
+/**
+ * Follows each node's own route to `to`, until a node has none or the packet would loop.
+ *
+ * @param {State} state
+ * @returns {Path}
+ */
+export function pathOf(state, from, to) {
+  const hops = [from];
+  for (let at = from; at !== to;) {
+    const next = state.members.get(at)?.routes.get(to)?.via;
+    if (!next) return { hops, arrives: false };
+    const isLoop = hops.includes(next);
+    hops.push(next);
+    if (isLoop) return { hops, arrives: false };
+    at = next;
+  }
+  return { hops, arrives: true };
+}
+
+/**
+ * Returns the paths from these nodes that lead through a relay; a path and its reverse are one.
+ *
+ * @param {State} state
+ * @param {string[]} senders
+ */
+export function detoursOf(state, senders) {
+  /** @type {Map<string, Path & {to: string, isMutual: boolean, at: number}>} */
+  const found = new Map();
+  for (const from of senders)
+    for (const { peer: to, via = "", at } of state.members.get(from)?.routes.values() ?? []) {
+      // A next hop that is not on the ring can be a router, and that is no detour.
+      if (via === to || !state.members.has(via)) continue;
+      const path = pathOf(state, from, to);
+      const reverse = path.arrives && found.get(JSON.stringify([from, ...path.hops.toReversed()]));
+      if (reverse) reverse.isMutual = true;
+      else found.set(JSON.stringify([to, ...path.hops]), { ...path, to, isMutual: false, at });
+    }
+  return [...found.values()];
+}
+
+/** Returns a detour in words, such as `a ↔ b ↔ c`. */
+export const detourText = ({ hops, arrives, to, isMutual }) =>
+  hops.join(isMutual ? " ↔ " : " → ") + (arrives ? "" : `, which has no known route to ${to}`);
+
+/**
+ * Returns how many of the running nodes know an update.
+ *
+ * @param {State} state
+ * @param {import("./state.js").Update} update
+ */
+export function reachOf(state, { knowers }) {
+  const up = upNodes(state);
+  return { known: up.filter((name) => knowers.has(name)).length, total: up.length };
+}
+
+/**
+ * Returns the newest update, while it spreads and shortly after.
+ *
+ * @param {State} state
+ */
+export function spreadingUpdate(state, time) {
+  return [...state.updates.values()].findLast(({ lastAt }) => time - lastAt < UPDATE_SHOWN_S);
+}
+
+/** Returns a few names in words, or their number. */
+export const someNames = (names, most = 3) =>
+  names.length > most ? `${names.length} nodes` : new Intl.ListFormat("en-GB").format(names);
+
+/** Returns the time until a timer expires, such as `3.2 s`. */
+export function timeLeft(until, time) {
+  const left = Math.max(0, until - time);
+  return `${left.toFixed(left < 10 ? 1 : 0)} s`;
+}

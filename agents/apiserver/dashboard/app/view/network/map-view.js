@@ -1,0 +1,232 @@
+// Shows one moment of a history: the toolbar, the picture, the timeline and the side panel.
+// The live page and a saved replay both consist of this view. The URL holds what it shows.
+
+import { LAYERS, layersOf, linkKey, toggledLayers } from "../../model/map.js";
+import { h, isShortcut, setText } from "../elements.js";
+import { changeQuery, currentRoute } from "../links.js";
+import { patch } from "../patch.js";
+import { protocolView } from "../protocol/stage.js";
+import { flowsTab } from "./flows.js";
+import { sceneView } from "./scene.js";
+import { detailsTab } from "./selection.js";
+import { statusTab } from "./status.js";
+import { tabsView } from "./tabs.js";
+import { timelineView } from "./timeline.js";
+import { toolbarView } from "./toolbar.js";
+
+/**
+ * @typedef {object} Cluster The connection to a running cluster, which a saved replay lacks.
+ * @property {ReturnType<import("../probe.js").probePanel>} probe
+ * @property {HTMLElement} outcome
+ * @property {() => {connection: import("./toolbar.js").Connection, warning: string}} health
+ * @property {() => ((action: import("../../model/map.js").Action) => void) | null} actor
+ * @property {() => void} follow Requests the frames of the URL's view.
+ * @property {() => void} advance Extends the history to the present.
+ * @property {() => void} [save]
+ */
+
+// The intervals between drawings of the ring, and of everything else.
+const ANIMATION_MS = 33;
+const PANELS_MS = 250;
+const NOTICE_MS = 8000;
+const REDUCED_MOTION = matchMedia("(prefers-reduced-motion: reduce)");
+
+export class MapView {
+  #toolbar = toolbarView((layer) => this.#toggle(layer));
+  #scene = sceneView((key, event) => this.#choose(key, event));
+  #protocol = protocolView({
+    onChoose: (key, event) => this.#choose(key, event),
+    onSeek: (time) => this.seek(time),
+  });
+  #warning = h("p", { class: "map-warning", role: "alert" });
+  #status = h("div");
+  #flows = h("div");
+  #details = h("div");
+  /** @type {import("../../model/map.js").Frame | null} The frame in the picture. */
+  #drawn = null;
+  #drawnAtMs = 0;
+  #notice = { text: "", untilMs: 0 };
+  #tickedAtMs = performance.now();
+  #player;
+  #cluster;
+  #timeline;
+  #tabs;
+
+  /**
+   * @param {import("../../model/player.js").Player} player
+   * @param {AbortSignal} signal
+   * @param {Cluster | null} cluster
+   */
+  constructor(player, signal, cluster) {
+    this.#player = player;
+    this.#cluster = cluster;
+    this.#timeline = timelineView(player, {
+      onMove: () => this.change({}),
+      onView: (view) => this.#switchTo(view),
+      onSave: cluster?.save,
+    });
+    this.#tabs = tabsView(
+      [
+        { name: "story", title: "Story", content: this.#protocol.story },
+        { name: "status", title: "Status", content: this.#status },
+        { name: "flows", title: "Flows", content: this.#flows },
+        { name: "details", title: "Details", content: this.#details },
+        ...(cluster ? [{ name: "probe", title: "Probe", content: cluster.probe.element }] : []),
+      ],
+      (tab) => this.change({ tab }),
+    );
+    const pictures = [this.#scene.element, this.#scene.legend, this.#protocol.element];
+    this.element = h(
+      "section",
+      { class: "network" },
+      this.#toolbar.element,
+      h("div", { class: "stage" }, this.#warning, pictures, this.#timeline.element),
+      h("aside", { class: "side" }, this.#tabs.list, this.#tabs.panels, cluster?.outcome),
+    );
+    addEventListener("keydown", (event) => this.#press(event), { signal });
+    const ticks = setInterval(() => this.#tick(), ANIMATION_MS);
+    signal.addEventListener("abort", () => clearInterval(ticks));
+    const resizes = new ResizeObserver(() => this.#drawRing());
+    resizes.observe(this.#protocol.element);
+    signal.addEventListener("abort", () => resizes.disconnect());
+  }
+
+  /** Changes the URL's query, and shows the result. */
+  change(changes) {
+    if (Object.keys(changes).length) changeQuery(changes);
+    // What is selected in the past must not change what is recorded in the present.
+    if (this.#player.isLive) this.#cluster?.follow();
+    this.draw();
+  }
+
+  /** Pauses at a time of the history. */
+  seek(time) {
+    this.#player.seek(time);
+    this.draw();
+  }
+
+  /** Shows a message above the picture for a few seconds. */
+  warn(text) {
+    this.#notice = { text, untilMs: performance.now() + NOTICE_MS };
+    this.draw();
+  }
+
+  /** Opens a tab of the side panel, and moves the focus there. */
+  openTab(tab) {
+    this.change({ tab });
+    this.#tabs.focus(tab);
+  }
+
+  #switchTo(view) {
+    const { tab } = currentRoute().query;
+    const isDefault = ["story", "status"].includes(tab);
+    this.change({ view: view === "protocol" ? view : "", tab: isDefault ? "" : tab });
+  }
+
+  #toggle(layer) {
+    if (this.#player.isLive && this.#player.view === "cluster")
+      this.change({ layers: toggledLayers(currentRoute().query, layer) });
+  }
+
+  /** Handles a click or Enter on the picture or the ring. */
+  #choose(key, { type, shiftKey }) {
+    const { opened, selected = "", tab } = currentRoute().query;
+    const { isLive, view } = this.#player;
+    const chosen = (shiftKey && linkKey(selected, key)) || key;
+    if (key.startsWith("group/") && isLive) this.change({ opened: key === opened ? "" : key });
+    else if (!key) this.change({ selected: "", tab: tab === "details" ? "" : tab });
+    else if (view === "protocol") this.change({ selected: chosen === selected ? "" : chosen });
+    else {
+      this.change({ selected: chosen, tab: "details" });
+      if (type === "keydown") this.#tabs.focus("details");
+    }
+  }
+
+  #press(event) {
+    if (!isShortcut(event)) return;
+    const key = event.key.toLowerCase();
+    const isRing = this.#player.view === "protocol";
+    const layer = LAYERS[Number(key) - 1];
+    if (layer) this.#toggle(layer.name);
+    if (key === "v" && this.#drawn?.protocol) this.#switchTo(isRing ? "cluster" : "protocol");
+    this.#timeline.shortcuts[key]?.(event);
+    if (key !== "escape") return;
+    const { selected } = currentRoute().query;
+    if (selected) {
+      this.#choose("", event);
+      (isRing ? this.#protocol : this.#scene).focus(selected);
+    } else this.change({ opened: "" });
+  }
+
+  #tick() {
+    const nowMs = performance.now();
+    const { isLive, isPlaying } = this.#player;
+    this.#cluster?.advance();
+    this.#player.tick((nowMs - this.#tickedAtMs) / 1000);
+    this.#tickedAtMs = nowMs;
+    if (document.hidden) return;
+    if (isPlaying && !this.#player.isPlaying) this.change({});
+    else if (nowMs - this.#drawnAtMs >= PANELS_MS && (this.#cluster || isPlaying)) this.draw();
+    else if ((isLive || isPlaying) && !REDUCED_MOTION.matches) this.#drawRing();
+  }
+
+  #drawRing(withText = false) {
+    if (this.#player.view !== "protocol") return;
+    const selected = currentRoute().query.selected ?? "";
+    this.#protocol.update(this.#player, { selected, isStill: REDUCED_MOTION.matches, withText });
+  }
+
+  /** @returns {{connection: import("./toolbar.js").Connection, warning: string}} */
+  #health(frame, isCurrent) {
+    const { isLive, isPlaying } = this.#player;
+    if (isLive && this.#cluster) return this.#cluster.health();
+    const gap = "Nothing was recorded at this time: the page was hidden or had no connection.";
+    const warning = isCurrent ? (frame?.stale ?? "") : gap;
+    return { connection: isPlaying ? "replay" : "paused", warning };
+  }
+
+  /** Draws everything for the player's position. */
+  draw() {
+    this.#drawnAtMs = performance.now();
+    const player = this.#player;
+    const { query } = currentRoute();
+    const { frame, isCurrent } = player.history.frameAt(player.isLive ? Infinity : player.time);
+    const isRing = query.view === "protocol" && Boolean(frame?.protocol);
+    player.view = isRing ? "protocol" : "cluster";
+    const { connection, warning } = this.#health(frame, isCurrent);
+    Object.assign(this.element.dataset, { connection, view: player.view });
+    setText(this.#warning, this.#drawnAtMs < this.#notice.untilMs ? this.#notice.text : warning);
+    const age = player.isRecording && !player.isLive ? player.age : null;
+    this.#toolbar.update(frame, connection, age, player.isLive && !isRing ? layersOf(query) : null);
+    this.#tabs.offer("story", isRing);
+    this.#tabs.show(query.tab);
+    this.#timeline.update(Boolean(frame?.protocol));
+    this.#cluster?.probe.setLive(player.isLive);
+    if (!frame) return;
+    if (frame !== this.#drawn) this.#scene.update(frame);
+    this.#drawn = frame;
+    this.#drawRing(true);
+    this.#drawPanels(frame, query);
+  }
+
+  /** @param {import("../../model/map.js").Frame} frame */
+  #drawPanels(frame, query) {
+    const { isLive, time } = this.#player;
+    /** @type {import("./parts.js").Controls} */
+    const controls = {
+      selected: query.selected ?? "",
+      select: (selected) => this.change({ selected }),
+      moment: isLive ? "live" : this.#cluster ? "past" : "saved",
+      act: (isLive && this.#cluster?.actor()) || null,
+      probe: (role, key) => {
+        this.openTab("probe");
+        this.#cluster?.probe.choose(role, key);
+      },
+    };
+    const filter = (onlyDrops) => this.change({ flows: onlyDrops ? "drops" : "" });
+    this.#tabs.count("status", frame.findings.length);
+    patch(this.#status, ...statusTab(frame, controls, time));
+    patch(this.#flows, ...flowsTab(frame, controls, query.flows === "drops", filter));
+    patch(this.#details, ...detailsTab(frame, controls));
+  }
+}

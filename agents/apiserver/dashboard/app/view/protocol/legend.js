@@ -1,0 +1,54 @@
+// The legend of the ring, drawn with the ring's own shapes and classes.
+
+import { tree } from "../patch.js";
+import { arc, arrow, cross, disc, line } from "./shapes.js";
+
+/** @type {import("../../model/protocol/geometry.js").Point[]} */
+const LINE = [
+  [1, 9],
+  [14, 9],
+  [27, 9],
+];
+const CENTER = LINE[1];
+
+const group = (name, ...shapes) => tree("g", { class: name }, ...shapes);
+
+function entry(text, layer, ...shapes) {
+  const attributes = { class: "ring", viewBox: "0 0 28 18", "aria-hidden": "true" };
+  return tree("li", { "data-key": text }, tree("svg", attributes, group(layer, ...shapes)), text);
+}
+
+const member = (attributes, ...shapes) =>
+  tree("g", { class: "member", ...attributes }, disc(CENTER, 7, "body"), ...shapes);
+
+/**
+ * Returns the entries; those about updates only if the protocol has sent any.
+ *
+ * @param {string} naming What the text in a node means, if that is not its name.
+ * @param {boolean} hasUpdates
+ */
+export function legendEntries(naming, hasUpdates) {
+  const rim = [
+    arc(CENTER, 7, 0, 0.35, "rim bad"),
+    arc(CENTER, 7, 0.35, 0.6, "rim warn"),
+    arc(CENTER, 7, 0.6, 1, "rim good"),
+  ];
+  return [
+    entry("rim: what others believe", "nodes", member({}, ...rim)),
+    entry("doubts it, first-hand", "doubts", group("warn", ...arrow(LINE, 10))),
+    entry("timer", "nodes", arc(CENTER, 7, 0.3, 1, "timer")),
+    hasUpdates && entry("knows the update", "nodes", member({ "data-knows": true })),
+    hasUpdates && entry("passed it on", "spread", ...arrow(LINE, 9)),
+    entry(
+      "routine message",
+      "messages",
+      group("routine", line(LINE.slice(0, 2)), disc(CENTER, 2.5, "head")),
+    ),
+    entry("lost", "messages", group("lost bad", line(LINE.slice(0, 2)), cross([20, 9], 4))),
+    entry("direct route", "direct", line(LINE)),
+    entry("detour", "detours", ...arrow(LINE, 11)),
+    entry("really cut", "faults", line(LINE, "cut")),
+    entry("really stopped", "nodes", member({ "data-status": "down" })),
+    naming && tree("li", { "data-key": "naming" }, naming),
+  ];
+}

@@ -1,0 +1,96 @@
+// The Protocol view: the caption, the ring and its legend, and the content of the Story tab.
+
+import { Ring } from "../../model/protocol/geometry.js";
+import { shortNames } from "../../model/protocol/labels.js";
+import { h } from "../elements.js";
+import { patch } from "../patch.js";
+import { legendEntries } from "./legend.js";
+import { observerOf, ringPicture } from "./ring.js";
+import { caption, storyTab } from "./story.js";
+
+// A smaller area scrolls, so that the labels keep their size.
+const MIN_SIZE = { width: 640, height: 420 };
+// Countdowns are measured with one digit, so the texts are few unless the names change.
+const MAX_MEASURED = 4000;
+const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
+
+/** @returns {import("../../model/protocol/labels.js").Measure} */
+function textMeasure() {
+  const context = document.createElement("canvas").getContext("2d");
+  const { fontFamily } = getComputedStyle(document.body);
+  const widths = new Map();
+  return (text, size) => {
+    const key = `${size} ${text}`;
+    if (widths.size > MAX_MEASURED) widths.clear();
+    if (context && !widths.has(key)) {
+      context.font = `600 ${size}px ${fontFamily}`;
+      widths.set(key, context.measureText(text).width);
+    }
+    return widths.get(key) ?? text.length * size;
+  };
+}
+
+/**
+ * @param {object} page
+ * @param {(key: string, event: UIEvent & {shiftKey: boolean}) => void} page.onChoose
+ * @param {(time: number) => void} page.onSeek
+ */
+export function protocolView({ onChoose, onSeek }) {
+  const keyAt = (target) => target.closest(".member")?.dataset.key ?? "";
+  const members = () => [...area.querySelectorAll(".member")];
+  const onkeydown = (event) => {
+    if (event.altKey || event.ctrlKey || event.metaKey) return;
+    const all = members();
+    if (event.key === "Enter" || event.key === " ") onChoose(keyAt(event.target), event);
+    else if (event.key in STEPS)
+      all.at((all.indexOf(event.target) + STEPS[event.key]) % all.length)?.focus();
+    else return;
+    event.preventDefault();
+  };
+  const onclick = (event) => onChoose(keyAt(event.target), event);
+  const area = h("div", { class: "ring-area", onclick, onkeydown });
+  const words = h("div", { class: "caption" });
+  const legend = h("ul", { class: "ring-legend", "aria-label": "Legend" });
+  const story = h("div", { class: "story" });
+  const measure = textMeasure();
+  let ring = new Ring([], MIN_SIZE.width, MIN_SIZE.height);
+
+  function drawText(history, time, selected, isPaused) {
+    const state = history.stateAt(time);
+    const observer = observerOf(state, selected);
+    const { texts, isPosition } = shortNames(ring.names, ring.radius, measure);
+    const naming = isPosition
+      ? "Nodes are numbered in order."
+      : `${texts.at(-1)} = ${ring.names.at(-1)}`;
+    // A screen reader reads each step, but could not keep up with the live events.
+    words.ariaLive = isPaused ? "polite" : "off";
+    patch(words, ...caption(history, time, observer));
+    patch(legend, ...legendEntries(texts === ring.names ? "" : naming, state.updates.size > 0));
+    patch(story, ...storyTab(history, time, observer, onSeek));
+  }
+
+  function fitRing(names) {
+    const width = Math.max(MIN_SIZE.width, Math.floor(area.getBoundingClientRect().width));
+    const height = Math.max(MIN_SIZE.height, Math.floor(area.getBoundingClientRect().height));
+    if (names !== ring.names || width !== ring.width || height !== ring.height)
+      ring = new Ring(names, width, height);
+  }
+
+  return {
+    element: h("div", { class: "protocol" }, words, area, legend),
+    story,
+    /**
+     * @param {import("../../model/player.js").Player} player
+     * @param {{selected: string, isStill: boolean, withText: boolean}} options
+     */
+    update({ history, time, isLive, isPlaying }, { selected, isStill, withText }) {
+      fitRing(history.stateAt(time).nodes);
+      if (withText) drawText(history, time, selected, !isLive && !isPlaying);
+      patch(area, ringPicture(history, time, ring, { selected, isStill, measure }));
+    },
+    focus: (key) =>
+      members()
+        .find(({ dataset }) => dataset.key === key)
+        ?.focus(),
+  };
+}

@@ -1,0 +1,242 @@
+// The words beside the ring: the caption above it, and the Story tab.
+
+import { isHeadline, isStory, shownAt } from "../../model/protocol/events.js";
+import {
+  detourText,
+  detoursOf,
+  opinionsOf,
+  reachOf,
+  runningTimers,
+  someNames,
+  spreadingUpdate,
+  timeLeft,
+  upNodes,
+} from "../../model/protocol/summary.js";
+import { counted } from "../../model/text.js";
+import { nothing, section } from "../network/parts.js";
+import { clock } from "../network/timeline.js";
+import { tree } from "../patch.js";
+
+/**
+ * @typedef {import("../../model/history.js").History} History
+ * @typedef {import("../../model/protocol/state.js").ProtocolState} State
+ */
+
+// After this time without an event, the caption describes the state instead.
+const HEADLINE_SHOWN_S = 6;
+const MAX_FACTS = 5;
+
+/** Returns a text that wraps after spaces and commas, and not at the hyphens of names. */
+const words = (text = "") =>
+  text
+    .split(/([^\s,]*-[^\s,]*,?)/)
+    .map((part, index) => (index % 2 ? tree("span", { class: "word" }, part) : part));
+
+/**
+ * Returns the first observation that has led these nodes to their belief about a peer.
+ *
+ * @param {State} state
+ */
+function reasonFor(state, holders, peer) {
+  const beliefs = holders.flatMap((name) => state.members.get(name)?.beliefs.get(peer) ?? []);
+  const origins = beliefs.map((belief) => state.updates.get(belief.update)?.origin ?? belief);
+  return origins.filter(isHeadline).sort((one, other) => one.at - other.at)[0]?.text ?? "";
+}
+
+/**
+ * Returns the present state in sentences, as the observer sees it or else as all nodes do.
+ *
+ * @param {State} state
+ * @returns {{tone: string, text: string, why?: string}[]}
+ */
+function factsOf(state, observer, time) {
+  const viewers = observer ? [observer] : upNodes(state);
+  // Nodes of which the same nodes believe the same share a sentence.
+  const groups = new Map();
+  for (const name of state.nodes) {
+    const own = state.members.get(observer)?.beliefs.get(name);
+    const ownOpinions = own ? [{ state: own.state, tone: own.tone, holders: viewers }] : [];
+    for (const opinion of observer ? ownOpinions : opinionsOf(state, name)) {
+      if (opinion.tone === "good") continue;
+      const routed = opinion.holders.filter((each) => state.members.get(each)?.routes.has(name));
+      const routes = routed.length
+        ? routed.length === opinion.holders.length
+          ? "all"
+          : "some"
+        : "none";
+      const key = JSON.stringify([opinion, routes]);
+      groups.set(key, { ...opinion, routes, names: [...(groups.get(key)?.names ?? []), name] });
+    }
+  }
+  const beliefs = [...groups.values()].map(({ state: word, tone, holders, names, routes }) => {
+    const s = holders.length > 1 ? "" : "s";
+    const packets =
+      { all: `, but still send${s} packets there`, none: `, and send${s} no packets there` }[
+        routes
+      ] ?? "";
+    const text = `${someNames(holders, 4)} see${s} ${someNames(names, 4)} as ${word}${packets}.`;
+    return { tone, text, why: names.length === 1 ? reasonFor(state, holders, names[0]) : "" };
+  });
+  const timers = [...runningTimers(state, viewers, time).values()].map(
+    ({ node, peer, label, until }) => ({
+      tone: "warn",
+      text: `${node}'s ${label?.replace(/( timer)?$/, " timer")} for ${peer} expires in ${timeLeft(until, time)}.`,
+    }),
+  );
+  const detours = detoursOf(state, viewers).map((each) => ({
+    tone: "detour",
+    text: `Packets take a detour: ${detourText(each)}.`,
+  }));
+  return [...detours.slice(0, 2), ...beliefs, ...timers, ...detours.slice(2)];
+}
+
+/**
+ * Returns what is really wrong, whatever the nodes believe.
+ *
+ * @param {State} state
+ */
+function truthsOf(state) {
+  const stopped = state.nodes.flatMap((name) => {
+    const status = state.members.get(name)?.status;
+    return status && status.state !== "up" ? [status.text || `${name} is ${status.state}`] : [];
+  });
+  const links = (state.links?.links ?? []).map(({ text }) => text);
+  return [...links, ...stopped].map((text) => ({ tone: "truth", text }));
+}
+
+/** @param {State} state */
+function meter(state, update) {
+  const { known, total } = reachOf(state, update);
+  return tree(
+    "div",
+    { class: "reach" },
+    tree("p", {}, update.origin.update),
+    tree("progress", { max: Math.max(1, total), value: known, "aria-label": "Nodes that know" }),
+    tree("b", {}, `${known} of ${total} know`),
+  );
+}
+
+/**
+ * Returns the caption: the last important event, and below it the latest detail.
+ *
+ * @param {History} history
+ */
+export function caption(history, time, observer) {
+  const state = history.stateAt(time);
+  const sentence = (name, { tone = "neutral", text = "" }) =>
+    tree("p", { class: `${name} ${tone}` }, ...words(text));
+  const calm = { tone: "good", text: `${history.protocol?.name}: no node doubts another.` };
+  const headline =
+    state.headline && time - state.headline.at < HEADLINE_SHOWN_S ? state.headline : null;
+  const latest = history.recent(time, 1).findLast((each) => isStory(each) && shownAt(each) <= time);
+  const facts = factsOf(state, observer, time);
+  const fact = facts[0] ?? calm;
+  let [first, detail] = [
+    headline ?? fact,
+    latest && latest !== headline ? latest : headline ? facts[0] : facts[1],
+  ];
+  if (observer) {
+    const age = state.isUp(observer) ? "believes" : "last believed";
+    first = { tone: "observer", text: `The cluster as ${observer} ${age} it to be.` };
+    detail = fact === calm ? { tone: "good", text: `${observer} doubts no other node.` } : fact;
+  }
+  if (state.gap || !upNodes(state).length)
+    [first, detail] = [
+      { tone: "neutral", text: "No node reports events at this time." },
+      { tone: "neutral", text: "" },
+    ];
+  const hint = { text: "Select a node to see the cluster as that node believes it to be." };
+  const update = spreadingUpdate(state, time);
+  return [
+    tree(
+      "div",
+      { class: "words" },
+      sentence("headline", first),
+      sentence("detail", detail ?? hint),
+    ),
+    update && meter(state, update),
+  ];
+}
+
+function factList(facts) {
+  const items = facts
+    .slice(0, MAX_FACTS)
+    .map(({ tone, text, why }) =>
+      tree(
+        "li",
+        { class: tone },
+        ...words(text),
+        why && tree("span", { class: "line soft" }, ...words(why)),
+      ),
+    );
+  const more =
+    facts.length > MAX_FACTS &&
+    tree("li", { class: "soft" }, `And ${facts.length - MAX_FACTS} more.`);
+  return tree("ul", { class: "facts" }, ...items, more);
+}
+
+/** @param {State} state */
+function logList(state, observer, onSeek) {
+  const concerns = ({ node, peer }) => !observer || !node || node === observer || peer === observer;
+  const entry = (event) => {
+    const update = state.updates.get(event.update);
+    const reach = update && update.origin === event && reachOf(state, update);
+    const onclick = () => onSeek(shownAt(event));
+    return tree(
+      "li",
+      { class: event.tone ?? "neutral", "data-key": `${event.t} ${event.text}` },
+      tree(
+        "button",
+        { type: "button", class: "subject", title: "Pause at this event", onclick },
+        tree("span", { class: "soft when" }, clock(shownAt(event))),
+        ...words(event.text),
+        reach && tree("span", { class: "known" }, ` ${reach.known} of ${reach.total} know.`),
+      ),
+    );
+  };
+  const entries = state.log.filter(concerns).toReversed().map(entry);
+  return entries.length
+    ? tree("ol", { class: "facts entries" }, ...entries)
+    : nothing("Nothing but routine traffic so far.");
+}
+
+/**
+ * Returns the content of the Story tab.
+ *
+ * @param {History} history
+ * @param {(time: number) => void} onSeek
+ */
+export function storyTab(history, time, observer, onSeek) {
+  if (!history.protocol) return [nothing("Waiting for the nodes' events.")];
+  const { name, summary, messages } = history.protocol;
+  const state = history.stateAt(time);
+  const [truths, facts] = [truthsOf(state), factsOf(state, observer, time)];
+  const omitted = state.ring?.omitted ?? 0;
+  const terms = Object.entries(messages).flatMap(([label, text]) => [
+    tree("dt", {}, label),
+    tree("dd", {}, text),
+  ]);
+  return [
+    tree(
+      "details",
+      { class: "primer", open: !state.log.length },
+      tree("summary", {}, `How ${name} works`),
+      tree("p", {}, summary),
+      tree("dl", {}, ...terms),
+    ),
+    section(
+      "What is true",
+      truths.length ? factList(truths) : nothing("No link is cut, and no node is stopped."),
+    ),
+    section(
+      observer ? `What ${observer} believes` : "What the nodes believe",
+      facts.length ? factList(facts) : nothing("No doubts, and no detours."),
+      omitted > 0 &&
+        nothing(
+          `The ring omits ${counted(omitted, "node")}, and so do these counts. ` +
+            "Select one in the Cluster view to add it.",
+        ),
+    ),
+    section("What happened, newest first", logList(state, observer, onSeek)),
+  ];
+}
