@@ -114,6 +114,7 @@ class MapPage {
     this.#frame = frame;
     this.#interruption = null;
     this.#probe.update(frame);
+    this.#outcome.update(frame.faults);
     this.#view.change({});
   }
 
