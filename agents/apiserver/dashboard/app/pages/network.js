@@ -42,9 +42,9 @@ class MapPage {
 
   /** @param {AbortSignal} signal */
   constructor(signal) {
-    // Only the picture of the cluster shows a probe.
+    // A selection would dim the probe's path, which only the picture of the cluster shows.
     const show = (changes) =>
-      this.#view.change(changes.probe ? { ...changes, view: "" } : changes);
+      this.#view.change(changes.probe ? { ...changes, selected: "", view: "" } : changes);
     this.#probe = probePanel({ signal, show });
     this.#view = new MapView(this.#player, signal, {
       probe: this.#probe,
