@@ -51,6 +51,7 @@ function endpointField(role, title, placeholder, oninput) {
       endpoints = offered;
       list.replaceChildren(...offered.map(({ label }) => h("option", { value: label })));
     },
+    has: (key) => endpoints.some((each) => each.key === key),
     choose(key) {
       input.value = endpoints.find((each) => each.key === key)?.label ?? key.split("/").at(-1);
       chosen = { text: input.value, key };
@@ -69,6 +70,8 @@ class ProbePanel {
   #sent = "";
   #canAct = false;
   #isLive = true;
+  /** @type {"source" | "target"} The end that a click on the map fills in. */
+  #nextRole = "source";
   #cluster = "";
   #hasFrame = false;
   #signal;
@@ -118,6 +121,8 @@ class ProbePanel {
       event.preventDefault();
       this.#submit();
     };
+    source.input.addEventListener("focus", () => (this.#nextRole = "source"));
+    target.input.addEventListener("focus", () => (this.#nextRole = "target"));
     const udp = h("label", {}, this.#udp, " UDP");
     const row = h("div", { class: "probe-send" }, this.#send, udp, this.#family);
     this.element = h(
@@ -158,6 +163,18 @@ class ProbePanel {
     this.#drawForm();
     const empty = Object.values(this.#fields).find(({ input }) => !input.value);
     (empty?.input ?? this.#send).focus();
+  }
+
+  /** Fills in the next end with what was clicked on the map; a Service is always the target. */
+  pick(key) {
+    const role = this.#fields.source.has(key) ? this.#nextRole : "target";
+    const isEnd = this.#fields[role].has(key);
+    setText(this.#error, "Only a running pod, a node or a Service can be an end of a probe.");
+    this.#error.hidden = isEnd;
+    if (!isEnd) return;
+    this.#fields[role].choose(key);
+    this.#nextRole = role === "source" ? "target" : "source";
+    this.#drawForm();
   }
 
   /** A probe runs in the present, so none is sent or followed while the map shows the past. */

@@ -135,6 +135,7 @@ export class MapView {
     const chosen = (shiftKey && linkKey(selected, key)) || key;
     if (key.startsWith("group/") && isLive) this.change({ opened: key === opened ? "" : key });
     else if (!key) this.change({ selected: "", tab: tab === "details" ? "" : tab });
+    else if (tab === "probe" && this.#cluster) this.#cluster.probe.pick(key);
     else if (view === "protocol") this.change({ selected: chosen === selected ? "" : chosen });
     else {
       this.change({ selected: chosen, tab: "details" });
