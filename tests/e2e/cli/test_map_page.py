@@ -214,7 +214,7 @@ async def test_the_keyboard_reaches_everything(page: Page) -> None:
     for key in await page.evaluate(keys):
         await page.press("Tab")
         assert await page.evaluate(FOCUSED_KEY) == key
-    for control in ("step-back", "pause", "step-forward", "speed", "position", "go-live"):
+    for control in ("step-back", "pause", "step-forward", "speed", "position", "go-live", "save"):
         await page.press("Tab")
         assert await page.evaluate("document.activeElement.id") == control
     await page.press("Tab")

@@ -2,7 +2,8 @@
 
 import { ALL } from "../api/kinds.js";
 import { MapStream } from "../api/map.js";
-import { Recorder } from "../model/history.js";
+import { prepareSaving, save } from "../api/save.js";
+import { History, Recorder } from "../model/history.js";
 import { announcement, protocolQuery, streamQuery } from "../model/map.js";
 import { Player } from "../model/player.js";
 import { h, setText } from "../view/elements.js";
@@ -53,6 +54,7 @@ class MapPage {
       actor: () => (this.#interruption || this.#isActing ? null : (action) => this.#act(action)),
       follow: () => this.#follow(),
       advance: () => this.#interruption || recorder.advance(Date.now() / 1000 + this.#clockOffsetS),
+      save: () => this.#save(),
     });
     this.element = this.#view.element;
     this.element.append(this.#announcer);
@@ -95,6 +97,19 @@ class MapPage {
     this.#view.draw();
   }
 
+  async #save() {
+    const history = History.from(this.#player.history);
+    const { view = "", selected = "" } = currentRoute().query;
+    const time = new Date(history.end * 1000).toISOString().slice(0, 19).replace(/[-:]/g, "");
+    const name = `podwire-${history.frameAt(history.end).frame?.cluster}-${time}Z.html`;
+    try {
+      if (!history.frames.length) throw new Error("Nothing has been recorded yet.");
+      await save(name, { history, query: { view, selected } });
+    } catch (error) {
+      this.#view.warn(`The history was not saved. ${error.message}`);
+    }
+  }
+
   #setClock(now) {
     const offset = now - Date.now() / 1000;
     if (offset > this.#clockOffsetS || offset < this.#clockOffsetS - MAX_LATENCY_S)
@@ -108,6 +123,8 @@ class MapPage {
     // After a silence, the stream repeats its last frame.
     const isRepeated = frame === this.#frame;
     if (!isRepeated) this.#setClock(frame.now);
+    // If this fails, saving tries again and reports the error.
+    if (!this.#frame) prepareSaving().catch(() => {});
     recorder.addFrame(
       isRepeated ? { ...frame, now: Date.now() / 1000 + this.#clockOffsetS } : frame,
     );

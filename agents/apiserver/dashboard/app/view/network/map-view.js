@@ -22,7 +22,7 @@ import { toolbarView } from "./toolbar.js";
  * @property {() => ((action: import("../../model/map.js").Action) => void) | null} actor
  * @property {() => void} follow Requests the frames of the URL's view.
  * @property {() => void} advance Extends the history to the present.
- * @property {() => void} [save]
+ * @property {() => void} save
  */
 
 // The intervals between drawings of the ring, and of everything else.
