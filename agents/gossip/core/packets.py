@@ -15,7 +15,6 @@ from podwire.agents.gossip.core.messages import MessageType, parse_message
 from podwire.agents.gossip.core.msgpack_fields import (
     number,
     octets,
-    pack,
     read_fields,
     unpack,
 )
@@ -44,15 +43,12 @@ TAG_SIZE: Final = 16
 OVERHEAD: Final = 1 + NONCE_SIZE + TAG_SIZE
 _CRC_SIZE: Final = 4
 _COMPRESSED: Final = (number("Algo", 8), octets("Buf"))
-# The map around compressed data has 13 octets and more; of shorter messages nothing is saved.
-_WORTH_COMPRESSING: Final = 96
 
 
 def emit_packet(
     messages: Sequence[bytes],
     *,
     crc: bool = False,
-    compressed: bool = False,
     keys: KeyRing | None = None,
     label: bytes = b"",
 ) -> bytes:
@@ -61,8 +57,6 @@ def emit_packet(
     Members need not compress, and in Python that takes longer than all else they do.
     """
     data = messages[0] if len(messages) == 1 else _compound(messages)
-    if compressed:
-        data = compress(data)
     if crc:
         data = bytes((MessageType.HAS_CRC,)) + zlib.crc32(data).to_bytes(4, "big") + data
     if keys is not None:
@@ -108,15 +102,6 @@ def remove_label(data: bytes, label: bytes) -> bytes:
     if there != label:
         raise GossipMessageError(f"label {there!r} does not match this cluster's label {label!r}")
     return data
-
-
-def compress(data: bytes) -> bytes:
-    """A message or a state as a Compressed one if that is shorter, else unchanged."""
-    if len(data) < _WORTH_COMPRESSING:
-        return data
-    fields = {"Algo": 0, "Buf": lzw.compress(data)}
-    packed = bytes((MessageType.COMPRESSED,)) + pack(fields)
-    return packed if len(packed) < len(data) else data
 
 
 def decompress(fields: object, limit: int) -> bytes:

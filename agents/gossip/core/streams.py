@@ -37,7 +37,7 @@ from podwire.agents.gossip.core.msgpack_fields import (
     unpack,
     write_fields,
 )
-from podwire.agents.gossip.core.packets import compress, decompress, emit_label
+from podwire.agents.gossip.core.packets import decompress, emit_label
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -100,14 +100,11 @@ _MAPS: Final = (MessageType.PING, MessageType.ACK, MessageType.ERROR)
 def emit_stream(
     message: StreamMessage,
     *,
-    compressed: bool = False,
     keys: KeyRing | None = None,
     label: bytes = b"",
 ) -> bytes:
     """All that is sent in one direction of a stream."""
     data = _emit(message)
-    if compressed:
-        data = compress(data)
     if keys is not None:
         size = len(data) + keys.overhead
         head = bytes((MessageType.ENCRYPTED,)) + size.to_bytes(_LENGTH_SIZE, "big")

@@ -15,7 +15,7 @@ import pytest
 
 from podwire.agents.bird.core.config import AddPaths, GracefulRestart, Timers
 from podwire.agents.bird.core.events import Dial, Event
-from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject, net_in
+from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject
 from podwire.agents.bird.core.net import Afi, Net, format_address, parse_address
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
@@ -23,6 +23,7 @@ from tests.support.bgp import bgp_peers
 from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird, bird2_config, until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
+from tests.support.bgp.prefix_sets import net_in
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator

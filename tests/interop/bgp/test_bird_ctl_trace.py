@@ -25,7 +25,7 @@ from podwire.agents.bird.core.config import (
     StaticConfig,
     StaticRoute,
 )
-from podwire.agents.bird.core.filters.language import ACCEPT_ALL, Accept, Filter, If, Reject, net_in
+from podwire.agents.bird.core.filters.language import ACCEPT_ALL, Accept, Filter, If, Reject
 from podwire.agents.bird.core.net import Net, parse_address
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
@@ -35,6 +35,7 @@ from tests.support.bgp import bgp_peers
 from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird
 from tests.support.bgp.bird_ctl import Client, controlled, session
+from tests.support.bgp.prefix_sets import net_in
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -39,7 +39,6 @@ from podwire.agents.bird.core.filters.language import (
     If,
     Reject,
     Set,
-    net_in,
 )
 from podwire.agents.bird.core.net import Net, parse_address
 from podwire.agents.bird.core.speaker import Speaker
@@ -50,6 +49,7 @@ from tests.support.bgp import bgp_peers
 from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird, Program
 from tests.support.bgp.bird_ctl import Client, comparable, controlled, session
+from tests.support.bgp.prefix_sets import net_in
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -10,9 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.agents.bird.core.config import GracefulRestart
-from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject, net_in
+from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject
 from podwire.agents.bird.core.net import Afi
 from tests.support.bgp.bgp_speakers import FAST, World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.prefix_sets import net_in
 from tests.support.effort import examples
 
 if TYPE_CHECKING:

@@ -32,6 +32,7 @@ from podwire.agents.gossip.core.streams import (
     StreamReader,
     emit_stream,
 )
+from tests.support.networks.gossip_compression import compress, compressed_packet, compressed_stream
 
 U16, U32 = st.integers(0, 2**16 - 1), st.integers(0, 2**32 - 1)
 NAMES = st.text(max_size=60)
@@ -75,7 +76,9 @@ def test_every_packet_round_trips(
     messages: list[Ping], crc: bool, compressed: bool, keys: KeyRing | None, label: bytes
 ) -> None:
     emitted = [emit_message(message) for message in messages]
-    packet = emit_packet(emitted, crc=crc, compressed=compressed, keys=keys, label=label)
+    packet = (compressed_packet if compressed else emit_packet)(
+        emitted, crc=crc, keys=keys, label=label
+    )
     assert parse_packet(packet, keys=keys, label=label) == messages
 
 
@@ -83,7 +86,7 @@ def test_every_packet_round_trips(
 def test_every_stream_round_trips_in_chunks_of_any_size(
     message: PushPull, compressed: bool, keys: KeyRing | None, label: bytes, size: int
 ) -> None:
-    data = emit_stream(message, compressed=compressed, keys=keys, label=label)
+    data = (compressed_stream if compressed else emit_stream)(message, keys=keys, label=label)
     reader = StreamReader(keys=keys, label=label)
     pieces = [data[at : at + size] for at in range(0, len(data), size)]
     answers = [reader.receive_data(piece) for piece in pieces]
@@ -92,7 +95,7 @@ def test_every_stream_round_trips_in_chunks_of_any_size(
 
 @given(st.binary(max_size=3000))
 def test_compressed_data_round_trips(data: bytes) -> None:
-    assert lzw.decompress(lzw.compress(data), len(data)) == data
+    assert lzw.decompress(compress(data), len(data)) == data
 
 
 @given(
@@ -112,7 +115,7 @@ def test_a_damaged_packet_parses_or_raises_a_message_error(
     messages: list[Ping], data: st.DataObject
 ) -> None:
     emitted = [emit_message(message) for message in messages]
-    packet = bytearray(emit_packet(emitted, compressed=True))
+    packet = bytearray(compressed_packet(emitted))
     place = data.draw(st.integers(0, len(packet) - 1))
     packet[place] = data.draw(st.integers(0, 255))
     with contextlib.suppress(GossipMessageError):

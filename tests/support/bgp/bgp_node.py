@@ -18,7 +18,6 @@ from podwire.agents.bird.core.filters.language import (
     If,
     NextHopIn,
     Set,
-    net_in,
 )
 from podwire.agents.bird.core.messages.capabilities import Capabilities
 from podwire.agents.bird.core.net import Net, parse_address
@@ -27,6 +26,7 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp.bgp_speakers import HandPeer, bgp, channel, speaker_config
+from tests.support.bgp.prefix_sets import net_in
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs

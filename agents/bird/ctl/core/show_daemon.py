@@ -27,6 +27,7 @@ from podwire.agents.bird.ctl.core.reply import (
     Line,
     final,
 )
+from podwire.agents.bird.ctl.core.show_routes import DESTS
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -37,11 +38,6 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.snapshot import StatusInfo
     from podwire.agents.bird.ctl.core.times import Times
 
-_DESTS: Final = {
-    Dest.BLACKHOLE: "blackhole",
-    Dest.UNREACHABLE: "unreachable",
-    Dest.PROHIBIT: "prohibited",
-}
 _UNITS: Final = (" ", "k", "M", "G")
 # What ``show symbols`` can select; there are no filters, functions and templates by name.
 SYMBOL_KINDS: Final = {
@@ -200,7 +196,7 @@ def show_static(routes: Iterable[tuple[StaticRoute, bool]], dialect: Dialect) ->
     for route, dormant in routes:
         if route.dest is not Dest.UNICAST:
             between = " " if dialect is Dialect.BIRD1 else "\t"
-            yield Line(STATIC, f"{route.net}{between}{_DESTS[route.dest]}")
+            yield Line(STATIC, f"{route.net}{between}{DESTS[route.dest]}")
             continue
         target = f"via {format_address(route.via)}" if route.via else f"dev {route.dev}"
         target += " (dormant)" if dormant else ""

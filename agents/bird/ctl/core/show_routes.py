@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.snapshot import RouteInfo
     from podwire.agents.bird.ctl.core.times import Times
 
-_DESTS: Final = {
+DESTS: Final = {
     Dest.BLACKHOLE: "blackhole",
     Dest.UNREACHABLE: "unreachable",
     Dest.PROHIBIT: "prohibited",
@@ -101,7 +101,7 @@ def _format_nexthop(gateway: bytes, dev: str) -> str:
 
 def _route1(route: RouteInfo, times: Times, first: bool) -> Iterator[Line]:
     if route.dest is not Dest.UNICAST:
-        via = _DESTS[route.dest]
+        via = DESTS[route.dest]
     elif len(route.nexthops) > 1:
         via = "multipath"
     else:
@@ -114,7 +114,7 @@ def _route1(route: RouteInfo, times: Times, first: bool) -> Iterator[Line]:
 
 
 def _route2(route: RouteInfo, times: Times, first: bool) -> Iterator[Line]:
-    dest = _DESTS.get(route.dest, "unicast")
+    dest = DESTS.get(route.dest, "unicast")
     net = str(route.net) if first else ""
     yield Line(ROUTE, f"{net:<20} {dest} {_mark(route, times)}")
     weight = " weight 1" if len(route.nexthops) > 1 else ""

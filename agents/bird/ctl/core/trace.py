@@ -26,6 +26,7 @@ from podwire.agents.bird.core.net import Afi, Net, format_address
 from podwire.agents.bird.core.states import ProtoState
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.core.show_protocols import table_name
+from podwire.agents.bird.ctl.core.show_routes import DESTS
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -33,11 +34,6 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.path import Path
 
-_DESTS: Final = {
-    Dest.BLACKHOLE: "blackhole",
-    Dest.UNREACHABLE: "unreachable",
-    Dest.PROHIBIT: "prohibited",
-}
 _CHANNELS: Final = {Afi.IPV4: "ipv4", Afi.IPV6: "ipv6"}
 _REFRESHES: Final = {
     REFRESH_REQUEST: "ROUTE-REFRESH",
@@ -115,7 +111,7 @@ class ProtocolTrace:
         net = Net.from_key(afi, key)
         if self._dialect is Dialect.BIRD2:
             ids = f"{self._private_id(path)}L {path.channel.tx_path_id(path.path_id)}G"
-            dest = _DESTS.get(path.dest, "unicast")
+            dest = DESTS.get(path.dest, "unicast")
             self._write(f"{self._name}.{_CHANNELS[afi]} {arrow} {what} {net} {ids} {dest}")
         elif afi is self._afi:
             self._write(f"{self._name} {arrow} {what} {net} {_via(path, several)}")
@@ -263,7 +259,7 @@ def _name(kind: int, body: bytes) -> str:
 def _via(path: Path, several: bool) -> str:
     """rt_format_via of BIRD 1."""
     if path.dest is not Dest.UNICAST:
-        return _DESTS[path.dest]
+        return DESTS[path.dest]
     nexthops = path.nexthops
     if several or len(nexthops) > 1:
         return "multipath"

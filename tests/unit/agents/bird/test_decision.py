@@ -20,7 +20,6 @@ from podwire.agents.bird.core.filters.language import (
     Reject,
     Set,
     Source,
-    net_in,
 )
 from podwire.agents.bird.core.messages.attributes import (
     GRACEFUL_SHUTDOWN,
@@ -39,6 +38,7 @@ from podwire.agents.bird.core.routes.nexthop import Resolver
 from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.session.error_wait import ErrorWait
 from tests.support.bgp.bgp_speakers import World, bgp, channel, speaker_config
+from tests.support.bgp.prefix_sets import net_in
 
 TABLE = Table(Afi.IPV4)
 RESOLVER = Resolver(TABLE)

@@ -14,7 +14,7 @@ from podwire.agents.bird.core.config import (
     DirectConfig,
     KernelConfig,
 )
-from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject, net_in
+from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject
 from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
 from podwire.agents.bird.core.machine.kernel import KernelNextHop, KernelRoute
 from podwire.agents.bird.core.messages.capabilities import Capabilities
@@ -24,6 +24,7 @@ from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.core.trace import ProtocolTrace
 from tests.support.bgp.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp.bgp_updates import GOOD, update
+from tests.support.bgp.prefix_sets import net_in
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

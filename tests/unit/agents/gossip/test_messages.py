@@ -18,15 +18,15 @@ from podwire.agents.gossip.core.messages import (
     emit_message,
     parse_message,
 )
-from podwire.agents.gossip.core.packets import MAX_UNPACKED, emit_packet, parse_packet
+from podwire.agents.gossip.core.packets import MAX_UNPACKED, parse_packet
 from podwire.agents.gossip.core.streams import (
     MAX_STREAM,
     MemberRecord,
     MemberState,
     PushPull,
     StreamReader,
-    emit_stream,
 )
+from tests.support.networks.gossip_compression import compress, compressed_packet, compressed_stream
 
 LOOPBACK = 0x7F000001
 PING = bytes.fromhex(
@@ -89,7 +89,7 @@ def test_what_a_real_serf_sends_when_it_joins_octet_by_octet() -> None:
 
 def test_compressed_data_is_the_same_as_go_s() -> None:
     packed = STATE[15:]
-    assert lzw.compress(lzw.decompress(packed, MAX_STREAM)) == packed
+    assert compress(lzw.decompress(packed, MAX_STREAM)) == packed
 
 
 @pytest.mark.parametrize(
@@ -130,14 +130,14 @@ def test_an_invalid_packet_is_rejected_with_the_reason(packet: bytes, reason: st
 
 
 def test_data_that_would_grow_without_end_is_rejected() -> None:
-    bomb = emit_packet([emit_message(User(bytes(MAX_UNPACKED)))], compressed=True)
+    bomb = compressed_packet([emit_message(User(bytes(MAX_UNPACKED)))])
     assert len(bomb) < 1000
     with pytest.raises(GossipMessageError, match="more than 65507 bytes"):
         parse_packet(bomb)
 
 
 def test_a_stream_that_would_grow_without_end_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    stream = emit_stream(User(bytes(MAX_UNPACKED)), compressed=True)
+    stream = compressed_stream(User(bytes(MAX_UNPACKED)))
     assert len(stream) < 1000
     assert StreamReader().receive_data(stream) == User(bytes(MAX_UNPACKED))
     monkeypatch.setattr("podwire.agents.gossip.core.streams.MAX_STREAM", MAX_UNPACKED)
@@ -166,7 +166,7 @@ def test_an_invalid_stream_is_rejected_with_the_reason(data: bytes, reason: str)
 
 
 def test_compressed_data_must_be_complete() -> None:
-    packed = lzw.compress(b"\x08\x81\xaaUserMsgLen\x09short")
+    packed = compress(b"\x08\x81\xaaUserMsgLen\x09short")
     data = b"\x09\x82\xa4Algo\x00\xa3Buf" + bytes((0xA0 | len(packed),)) + packed
     with pytest.raises(GossipMessageError, match="is truncated"):
         StreamReader().receive_data(data)
