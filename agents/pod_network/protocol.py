@@ -7,10 +7,12 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 
     from podwire.emulator.host.control.node_state import ProtocolEvent, Session
+    from podwire.emulator.host.gate import Gate
 
+INTERVAL_S: Final = 0.2
 # Of one batch, so that it holds the beliefs about a full ring.  Further changes wait for the next.
 MAX_EVENTS: Final = 128
 # Messages are dropped from this size on, and routine ones from half of it.
@@ -47,20 +49,36 @@ def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
 class ProtocolReport:
     """Collects events; ``NodeNetwork.watch_protocol`` sets ``beliefs`` and reports messages."""
 
-    def __init__(self, node: str, epoch: float, ignored: Collection[str]) -> None:
-        """``epoch`` is the Unix time of the loop's 0.  ``ignored`` peers are not on the page."""
+    def __init__(self, node: str, now: float, ignored: Collection[str]) -> None:
+        """``now`` is the viewer's Unix time.  ``ignored`` peers are not on the page."""
         self.node, self.ignored = node, ignored
         # Returns the current beliefs by peer; its argument is the sender of the last message.
         self.beliefs: Callable[[str], Iterable[tuple[str, Belief]]] = lambda source: ()
         # Removes the daemon's hooks when the viewer leaves.
         self.cleanup = contextlib.ExitStack()
-        self._epoch, self._loop = epoch, asyncio.get_running_loop()
+        self._loop = asyncio.get_running_loop()
+        self._epoch = now - self._loop.time()
         self._events: list[ProtocolEvent] = []
         self._known: dict[str, Belief] = {}
         self._texts: dict[str, float] = {}
         self._source, self._dropped = "", 0
         # In the first snapshot and after a full batch, the time and cause of changes are unknown.
         self._is_behind = True
+
+    async def batches(self, daemon: str, gate: Gate) -> AsyncGenerator[list[ProtocolEvent], None]:
+        """Yield a snapshot, and then the events of each interval."""
+        self.add("reset", routine=True)
+        last = ""
+        while True:
+            if gate.is_open or not last:
+                self.compare()
+            state = "up" if gate.is_open else "down" if gate.is_dead else "hung"
+            if state != last:
+                text = f"The {daemon} daemon of {self.node} is {state}"
+                self.add("status", state=state, text=text, routine=not last and gate.is_open)
+                last = state
+            yield self._take()
+            await asyncio.sleep(INTERVAL_S)
 
     def listen(self, listeners: list[Any], listener: object) -> None:
         """Keep a listener in a daemon's list until the viewer leaves."""
@@ -123,7 +141,7 @@ class ProtocolReport:
             times = {"since": self._time(since), "until": self._time(until)}
             self.add("timer", peer, label=label, text=about, routine=tone != "warn", **times)
 
-    def take(self) -> list[ProtocolEvent]:
+    def _take(self) -> list[ProtocolEvent]:
         """Return the events since the last call."""
         if count := self._dropped + self._is_behind:
             self.add("dropped", count=count, text=f"{count} events of {self.node} are not shown")

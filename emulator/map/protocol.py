@@ -127,8 +127,8 @@ class ProtocolStream:
         ):
             while len(self._pending) < MAX_PENDING:
                 async with asyncio.timeout(SILENT_S):
-                    batch = await anext(batches)
-                if why_down(self._nodes[name]):
+                    batch = await anext(batches, None)
+                if batch is None or why_down(self._nodes[name]):
                     return
                 self._pending += batch
                 self._absent.pop(name, None)

@@ -284,11 +284,17 @@ class Handlers:
             async for each in found:
                 yield each
 
-    def _protocol(self, call: Call) -> AsyncGenerator[list[ProtocolEvent], None]:
-        from podwire.agents.node.control.protocol import batches
+    async def _protocol(self, call: Call) -> AsyncGenerator[list[ProtocolEvent], None]:
+        from podwire.agents.pod_network.protocol import ProtocolReport
 
         now = call.param("now", float) or self._env.clock.time()
-        return batches(self._services, now, call.param("ignored", list))
+        report = ProtocolReport(self._config.name, now, set(call.param("ignored", list)))
+        pods, (daemon, *_) = self._services.pods, self._config.pod_network.units
+        if pods is not None:
+            with report.cleanup:
+                pods.watch_protocol(report)
+                async for each in report.batches(daemon, self._services.units[daemon].gate):
+                    yield each
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

@@ -513,8 +513,7 @@ class WeaveNode(NodeNetwork):
 
     def watch_protocol(self, report: ProtocolReport) -> None:
         """See ``NodeNetwork``."""
-        from podwire.agents.weave.parts.protocol import belief, report_message
-        from podwire.agents.weave.parts.sessions import mesh_session
+        from podwire.agents.weave.parts.sessions import belief, mesh_session, report_message
 
         def beliefs(source: str) -> Iterator[tuple[str, Belief]]:
             mesh, now = self._mesh, asyncio.get_running_loop().time()

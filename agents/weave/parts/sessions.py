@@ -1,16 +1,20 @@
-"""A router's connections to the other nodes, as sessions."""
+"""A router's connections to the other nodes, as sessions and for the map's protocol view."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents.pod_network.protocol import Belief, ProtocolReport, belief_of
+from podwire.agents.weave.core.mesh.messages import Gossip, Tag
 from podwire.agents.weave.core.mesh.sleeve import SILENCE_S
+from podwire.agents.weave.core.mesh.topology_channel import NAME as TOPOLOGY
 from podwire.agents.weave.network import WEAVE
 from podwire.emulator.host.control.wants import session
 
 if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.emulator.host.control.node_state import Session
 
 
@@ -37,3 +41,29 @@ def mesh_session(
         timer=("heartbeat timeout", SILENCE_S - silent_s),
         silent_for_s=silent_s,
     )
+
+
+def report_message(report: ProtocolReport, kind: str, peer: str, message: bytes) -> None:
+    """Report a message with its tag; this is one of ``Mesh.watchers``."""
+    tag, label = message[0], "heartbeat" if message[0] == Tag.HEARTBEAT else "ack"
+    if tag in (Tag.GOSSIP, Tag.UNICAST, Tag.BROADCAST):
+        label = TOPOLOGY if Gossip.parse(tag, message[1:]).channel == TOPOLOGY else "IPAM"
+    report.message(kind, peer, label)
+
+
+def belief(mesh: Mesh, name: int, session: Session, now: float) -> Belief:
+    """Describe the connection to a peer, the route to it, and the newest of its records."""
+    node, peer, records = mesh.topology.own.nickname, session["peer"], mesh.topology.records
+    found = belief_of(node, peer, session, now)
+    if name not in records:
+        return found._replace(state="unreachable", tone="bad")
+    hop = records.get(mesh.routes.unicast.get(name, 0))
+    via = hop.nickname if hop else ""
+    count = sum(each.is_established for each in records[name].connections)
+    update = f"{peer} is connected to {count} of its peers (version {records[name].version})"
+    if peer == node:
+        return Belief("changed", "", f"{node} announces: {update}", update)
+    if via not in ("", peer):
+        text = f"{node} reaches {peer} only through {via}: {session['error'] or 'connecting'}"
+        found = Belief("indirect", "warn", text)
+    return found._replace(update=update, via=via)
