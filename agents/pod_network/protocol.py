@@ -41,7 +41,8 @@ def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
     if not session["up"]:
         tone, text = "bad", "; last error: ".join(filter(None, (text, session["error"])))
     elif session["silent_for_s"] > left_s:
-        tone, text = "warn", f"{node} has not heard {peer} for half of its {label}"
+        state, tone = "silent", "warn"
+        text = f"{node} has not heard {peer} for half of its {label}"
     timer = (label, now - session["silent_for_s"], now + left_s, f"{node}'s {label} for {peer}")
     return Belief(state, tone, text, timer=timer) if label else Belief(state, tone, text)
 

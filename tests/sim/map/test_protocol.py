@@ -164,7 +164,7 @@ def test_weave_loses_heartbeats_gossips_its_topology_and_takes_two_hops():
             await replay.until(lambda: replay.via("node-0", "node-2") == "node-1")
             await asyncio.sleep(1)
             _, silent, closed, *_ = replay.find("belief", node="node-0", peer="node-2")
-            assert (silent["state"], silent["tone"]) == ("established", "warn")
+            assert (silent["state"], silent["tone"]) == ("silent", "warn")
             timer = replay.find("timer", node="node-0", peer="node-2")[0]
             assert closed["t"] <= timer["until"] + 0.01
             assert replay.find("sent", node="node-0", peer="node-2", label="heartbeat")
