@@ -8,6 +8,7 @@ from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.messages import Ack, Alive, IndirectPing, Nack, Ping
 from podwire.agents.gossip.core.prober import MAX_RELAYED
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState, PushPull
+from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.parts.reports import STATES
 from podwire.agents.pod_network.protocol import Belief, ProtocolReport
 from podwire.emulator.base.text.phrases import listed
@@ -62,9 +63,14 @@ class GossipWatcher:
         """Name the member at an address; a new one is named only in its own messages."""
         records = [each for each in self._member().members() if each.state is not MemberState.LEFT]
         records += [r for each in messages if isinstance(each, PushPull) for r in each.members]
-        names = [each.name for each in records if each.ip == ip]
-        names += [each.node for each in messages if isinstance(each, Alive) and each.ip == ip]
-        return names[0] if names else format_ip(ip)
+        known = [(each.name, each.ip, each.meta) for each in records]
+        known += [(each.node, each.ip, each.meta) for each in messages if isinstance(each, Alive)]
+        for name, real, meta in known:
+            # Until a node is known, its emulated address is not translated.
+            tags = NodeTags.parse(meta) if NodeTags.are_in(meta) else None
+            if ip == real or (tags and ip == tags.ip):
+                return name
+        return format_ip(ip)
 
     def belief(self, record: MemberRecord, source: str, via: str) -> Belief:
         """Describe a member's state, and how this member came to it."""

@@ -142,6 +142,8 @@ def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) ->
         ("POST /podwire/actions", {"verb": "crash", "targets": ["node-9"]}, 400, "node-9"),
         ("POST /podwire/probes", {"source": "nobody", "target": "node-0"}, 400, "nobody"),
         ("GET /podwire/actions", None, 405, "only POST"),
+        ("GET /podwire/map?protocol=&layers=pods", None, 400, "cannot be combined"),
+        ("GET /podwire/map?protocol=", None, 503, "flannel has no protocol view"),
         ("GET /podwire/map?layers=paint", None, 400, "paint"),
         ("GET /podwire/map?probe=1&step=x", None, 400, "step"),
         ("GET /podwire/map?probe=1", None, 404, "send it again"),
