@@ -1,17 +1,19 @@
-"""Writes the manual's pictures of the map, or a gallery of each pod network at several sizes."""
+"""Writes the manual's pictures of the map, or a gallery of each layout in each state."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
 import contextlib
+import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tests.screenshots import racks
+from tests.screenshots import racks, sheets
 from tests.support.browser import CHROMIUM, browser
 from tests.support.harness import Podwire
+from tests.support.map_scenarios import CLUSTERS, NETWORKS, scenarios
 from tests.support.paths import ROOT
 from tests.support.ui import running_ui
 
@@ -22,8 +24,7 @@ if TYPE_CHECKING:
 
 PICTURE: Final = ROOT / "docs/img/network-map.png"
 WORKLOAD: Final = Path(__file__).with_name("shop.yaml")
-NETWORKS: Final = ("flannel", "calico", "gossip", "weave")
-SIZES: Final = (3, 30, 300)
+MIN_NODES: Final = 3
 MAX_WEAVE_NODES: Final = 200
 BLOCK_VXLAN: Final = "iptables -I INPUT -p udp --dport 8472 -j DROP"
 # Rates are averages, which need this long to reflect a change.
@@ -97,17 +98,31 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.screenshots", description=__doc__)
     parser.add_argument("--gallery", type=Path, metavar="DIR", help="write the gallery to DIR")
     parser.add_argument("--networks", nargs="+", choices=NETWORKS, help="default: all")
-    parser.add_argument("--nodes", nargs="+", type=int, metavar="N", help="default: 3 30 300")
+    parser.add_argument(
+        "--nodes",
+        nargs="+",
+        type=int,
+        metavar="N",
+        help="show the page of real clusters of these sizes, instead of contact sheets",
+    )
     arguments = parser.parse_args()
     if not CHROMIUM:
         parser.error("Chromium is not installed")
-    if arguments.nodes and min(arguments.nodes) < min(SIZES):
-        parser.error(f"the workload needs at least {min(SIZES)} nodes")
+    if arguments.nodes and min(arguments.nodes) < MIN_NODES:
+        parser.error(f"the workload needs at least {MIN_NODES} nodes")
     if arguments.gallery:
         arguments.gallery.mkdir(parents=True, exist_ok=True)
     elif arguments.networks or arguments.nodes:
         parser.error("--networks and --nodes require --gallery")
-    networks, sizes = arguments.networks or [*NETWORKS], arguments.nodes or [*SIZES]
+    networks, sizes = arguments.networks or [*NETWORKS], arguments.nodes or []
+    if arguments.gallery and not sizes:
+        names = (name for name, fields in CLUSTERS.items() if fields["network"] in networks)
+        found = [
+            each
+            for name in names
+            for each in sheets.write(arguments.gallery, name, scenarios(name))
+        ]
+        sys.exit("\n".join(found) or None)
     if not arguments.gallery:
         racks.write()
     asyncio.run(write(arguments.gallery, networks, sizes))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import operator
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.config import KUBELET_PORT
@@ -75,16 +76,17 @@ class _Meter:
     def on_connection(self, event: Event, connection: Connection) -> None:
         """Count the connections that begin and end between two readings, too."""
         if event is Event.NEW and len(self._seen) < 2 * MAX_CONNECTIONS:
-            self._seen[connection.ident] = (0, 0)
+            self._seen[connection.ident] = (0, 0, 0)
         elif event is Event.DESTROY:
             self._read(connection)
             self._seen.pop(connection.ident, None)
 
     def _read(self, connection: Connection) -> None:
-        packets, octets = totals = _totals(connection)
+        packets, octets, replies = totals = _totals(connection)
         before = self._seen.get(connection.ident, totals)
         if packets != before[0]:
-            self._add(_key_of(connection), packets - before[0], octets - before[1], 0)
+            added = packets - before[0], octets - before[1], 0, replies - before[2]
+            self._add(_key_of(connection), *added)
 
     def on_drop(self, drop: Drop, carrier: object) -> None:
         """Count a dropped packet for its conversation, also from inside a tunnel."""
@@ -105,7 +107,7 @@ class _Meter:
             port = 0 if found.proto == ICMP else found.dport
             self._add((found.proto, found.src, found.dst, found.dst, port), 0, 0, count)
 
-    def _add(self, key: _Key, packets: int, octets: int, drops: int) -> None:
+    def _add(self, key: _Key, packets: int, octets: int, drops: int, replies: int = 0) -> None:
         protocol, port = _PROTOCOLS.get(key[0]), key[4]
         is_tunnel = key[0] == UDP and port in self._vxlan_ports
         if protocol is None or is_tunnel:
@@ -114,8 +116,8 @@ class _Meter:
         if not drops and key[2] == key[3] and (protocol, port) in self._daemons:
             return
         if key in self._counts or len(self._counts) < MAX_CONVERSATIONS:
-            counts = self._counts.setdefault(key, [0, 0, 0])
-            counts[:] = counts[0] + packets, counts[1] + octets, counts[2] + drops
+            counts = self._counts.setdefault(key, [0, 0, 0, 0])
+            counts[:] = map(operator.add, counts, (packets, octets, drops, replies))
 
     def take(self) -> list[Conversation]:
         """Return what was counted since the last call."""
@@ -132,20 +134,17 @@ class _Meter:
                 "address": format_ip(address),
                 "server": format_ip(server),
                 "port": port,
-                "packets": packets,
-                "bytes": octets,
-                "drops": drops,
+                "packets": counted[0],
+                "bytes": counted[1],
+                "drops": counted[2],
+                "replies": counted[3],
             }
-            for (protocol, client, address, server, port), (
-                packets,
-                octets,
-                drops,
-            ) in counts.items()
+            for (protocol, client, address, server, port), counted in counts.items()
         ]
 
 
-def _totals(connection: Connection) -> tuple[int, int]:
-    return sum(connection.packets), sum(connection.octets)
+def _totals(connection: Connection) -> tuple[int, int, int]:
+    return sum(connection.packets), sum(connection.octets), connection.packets[1]
 
 
 def dropped_conversation(kernel: Kernel, carrier: object) -> tuple[tuple[int, ...], int]:

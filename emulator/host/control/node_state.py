@@ -360,6 +360,8 @@ class Conversation(TypedDict):
     packets: int
     bytes: int
     drops: int
+    # Those of the packets that the server sent; older nodes do not report it.
+    replies: NotRequired[int]
 
 
 class VersionState(TypedDict):

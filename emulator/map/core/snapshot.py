@@ -32,6 +32,13 @@ class Flow(NamedTuple):
     packets_per_s: float
     bytes_per_s: float
     drops_per_s: float
+    # Whether the client keeps sending and nothing comes back, so that its requests time out.
+    is_unanswered: bool = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it loses packets or gets no reply."""
+        return bool(self.drops_per_s or self.is_unanswered)
 
 
 class Load(NamedTuple):

@@ -22,12 +22,16 @@ if TYPE_CHECKING:
 SMOOTHING_S: Final = 3.0
 # A flow disappears when it has had no packet for this long.
 IDLE_S: Final = 10.0
+# A flow has failed when its requests have had no reply for this long.
+UNANSWERED_S: Final = 2.0
 # The flows that are remembered, and those that are shown; flows with drops come first.
 MAX_KNOWN_FLOWS: Final = 2000
 MAX_FLOWS: Final = 100
 
 # BGP and BFD, which the control plane's layer shows.
 _ROUTING_PORTS: Final = (179, 3784)
+# Other UDP traffic may well be one-way.
+_DNS_PORT: Final = 53
 _PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
 _PROBE_HANDLERS: Final = ("httpGet", "tcpSocket", "grpc")
 
@@ -63,6 +67,8 @@ class Traffic:
     def __init__(self, now: float) -> None:
         self._at = now
         self._flows: dict[_Ident, _Rates] = {}
+        # Since when each flow has had requests but no reply.
+        self._waiting: dict[_Ident, float] = {}
         self._loads: dict[str, _Rates] = {}
         self._counters: dict[str, tuple[int, int, float]] = {}
         # By machine and interface: the rates, the last count of bytes, and its time.
@@ -85,8 +91,14 @@ class Traffic:
             if len(self._flows) < MAX_KNOWN_FLOWS:
                 self._flows.setdefault(ident, _Rates())
         for ident, rates in self._flows.items():
-            rates.add(counts.get(ident, (0, 0, 0)), elapsed_s)
+            rates.add(counts.get(ident, (0, 0, 0))[:3], elapsed_s)
         self._flows = {ident: each for ident, each in self._flows.items() if each.idle_s < IDLE_S}
+        for ident, (packets, _, _, replies) in counts.items():
+            if replies:
+                self._waiting.pop(ident, None)
+            elif packets and (ident[3] != "udp" or ident[4] == _DNS_PORT):
+                self._waiting.setdefault(ident, now)
+        self._waiting = {ident: at for ident, at in self._waiting.items() if ident in self._flows}
         before = self._counters
         self._counters = {
             name: (*_counters(name, each, evidence), (read_at or {}).get(name, now))
@@ -122,8 +134,9 @@ class Traffic:
 
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
-        found = [Flow(*ident, *rates.rounded()) for ident, rates in self._flows.items()]
-        found.sort(key=lambda each: (-each.drops_per_s, -each.bytes_per_s))
+        late = {ident for ident, at in self._waiting.items() if self._at - at >= UNANSWERED_S}
+        found = [Flow(*ident, *e.rounded(), ident in late) for ident, e in self._flows.items()]
+        found.sort(key=lambda each: (not each.has_failed, -each.drops_per_s, -each.bytes_per_s))
         return tuple(sorted(found[:MAX_FLOWS]))
 
     def loads(self) -> tuple[Load, ...]:
@@ -148,8 +161,9 @@ class Traffic:
                     and names.is_counted_on(machine, each)
                     and not names.is_routine(each)
                 ):
-                    found = counts.setdefault(ident, [0, 0, 0])
+                    found = counts.setdefault(ident, [0, 0, 0, 0])
                     found[:2] = found[0] + each["packets"], found[1] + each["bytes"]
+                    found[3] += each.get("replies", 1)
                 if each["drops"]:
                     dropped.append((ident, each["drops"]))
         # Behind the client's node, a packet no longer shows which Service it was sent to.
@@ -157,7 +171,7 @@ class Traffic:
         for ident, drops in dropped:
             is_known = bool(ident[2]) or ident in counts
             flow = ident if is_known else through.get((*ident[:2], *ident[3:]), ident)
-            counts.setdefault(flow, [0, 0, 0])[2] += drops
+            counts.setdefault(flow, [0, 0, 0, 0])[2] += drops
         for found in counts.values():
             # Conntrack keeps no connection whose first packet is dropped.
             found[0] = found[0] or found[2]

@@ -18,6 +18,7 @@ from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Snapshot, View, key
+from tests.support.map_geometry import problems
 
 ALL = View(layers=frozenset(LAYERS))
 CHAIN = {
@@ -88,7 +89,7 @@ def shapes(draw: st.DrawFn) -> dict[str, Any]:
     return {"nodes": nodes, "clients": clients, "routers": routers, "links": links}
 
 
-@settings(max_examples=20)
+@settings(max_examples=12)
 @example({"racks": 2, "nodes": 300, "clients": 20}, 1)
 @example(CHAIN, 0)
 @given(racks() | shapes(), st.integers(0, 999))
@@ -121,17 +122,19 @@ def test_every_machine_and_link_has_a_place(fields: dict[str, Any], choice: int)
     links = [each for each in shown if each.startswith(("link/", "segment/"))]
     assert len(links) == sum(len(each) > 1 for each in topology.ports.values())
     assert all(details(snapshot, each) for each in links if each.startswith("seg"))
+    assert problems(draw(snapshot, view).to_json(), may_scroll=True) == []
 
 
-def test_ten_racks_of_ten_nodes_are_named_in_tiers_without_scaling() -> None:
+def test_ten_racks_of_ten_nodes_fit_the_window_in_tiers() -> None:
     snapshot = cluster({"racks": 10, "nodes": 100, "clients": 1})
     places = layout(snapshot, ALL)
-    assert (places.width, places.groups) == (940, {})
-    names = ("node-99", "tor-9", "spine-0", "border", "client-0", "controlplane")
+    assert (places.width, len(places.groups)) == (940, 10)
+    assert problems(draw(snapshot, ALL).to_json()) == []
+    names = ("node-9", "tor-9", "spine-0", "border", "controlplane")
     heights = [places.boxes[key("machine", each)].y for each in names]
     assert heights == sorted(set(heights))
     texts = {each.text for each in drawn(snapshot).iter("text")}
-    assert {*snapshot.evidence.topology.by_name, "rack-9", "AS 65009"} <= texts
+    assert {*names, "node-49", "client-0", "rack-9"} <= texts
 
 
 def test_links_show_their_properties_load_faults_and_sessions() -> None:

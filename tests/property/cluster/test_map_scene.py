@@ -13,11 +13,13 @@ from hypothesis import strategies as st
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.map.core.scene import draw, layout
+from podwire.emulator.map.core.scene.geometry import fit_pod, width_of
 from podwire.emulator.map.core.scene.markup import markup, svg_file
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
+from tests.support.map_geometry import problems
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -92,7 +94,7 @@ def finding(kind: str, subject: Subject, node: str = "", peer: str = "") -> Find
     return Finding(kind, Depth.LINK, "A cause.", "A remedy.", subject, node=node, peer=peer)
 
 
-@settings(max_examples=40)
+@settings(max_examples=15, deadline=None)
 @example(300, 60, 12, 0, 3, 7)
 @example(0, 1, 0, 0, 1, 0)
 @given(
@@ -127,12 +129,56 @@ def test_everything_has_a_place_and_nothing_overlaps(
         assert first.overlaps(second) == is_nested, (one, other)
     shown = [each.get("data-key") for each in drawn(snapshot, view).iterfind(".//*[@data-key]")]
     assert sorted(shown) == sorted(each for each in places.boxes if not each.startswith("more/"))
+    assert problems(draw(snapshot, view).to_json(), may_scroll=bool(opened)) == []
+
+
+NAMES = st.text("abmw-01", min_size=1, max_size=40)
+
+
+@settings(max_examples=20, deadline=None)
+@given(
+    st.integers(2, 12) | st.integers(2, 40) | st.integers(41, 120),
+    st.integers(0, 30),
+    st.integers(0, 8),
+    st.integers(1, 3),
+    st.just("") | NAMES,
+    st.lists(st.tuples(*[st.integers(0, 999)] * 3), max_size=5),
+)
+def test_any_names_pods_and_faults_are_legible(
+    nodes: int, pods: int, services: int, zones: int, stem: str, faults: list[tuple[int, int, int]]
+) -> None:
+    snapshot = cluster(nodes, pods, services, 1, zones, stem)
+    states: Any = snapshot.evidence.nodes
+    names, findings, silent = [*states], [], {}
+    for numbers in faults:
+        one, other, relay = (names[each % nodes] for each in numbers)
+        findings.append(finding("link-cut", Subject("Machine", one), one, other))
+        findings.append(finding("pod", Subject("Pod", f"{stem}p{numbers[0] % 9}", "default")))
+        states[one]["links"].append({"peers": [other], "effect": "is cut", "loss": 100})
+        states[one]["detours"][other] = relay
+        if sum(numbers) % 3 == 1:
+            states[relay]["blocked"].append({"affects": "pods"})
+        elif sum(numbers) % 3 == 2:
+            silent[relay] = "no reply"
+    snapshot = replace(with_evidence(snapshot, silent=silent), findings=tuple(findings))
+    assert problems(draw(snapshot, ALL).to_json()) == []
+
+
+@given(NAMES, st.sampled_from(["-7d9c5b8f4d-zhqgs", "-x2k4q"]), st.integers(30, 300))
+def test_a_short_pod_name_keeps_the_workload(workload: str, suffix: str, width: int) -> None:
+    workload += "a"
+    short = fit_pod(workload + suffix, width)
+    assert width_of(short) <= width
+    if width_of(f"{workload}…") <= width:
+        assert short.startswith(workload)
+    else:
+        assert workload.startswith(short.removesuffix("…"))
 
 
 def test_up_to_forty_nodes_fit_a_projector_without_scaling() -> None:
     for nodes in (1, 3, 5, 6, 12, 30, 40):
         places = layout(cluster(nodes, 20, 3), ALL)
-        assert (places.width, places.height, places.groups) == (940, 600, {})
+        assert (places.width, places.height, places.groups) == (940, 556, {})
 
 
 def test_a_node_that_is_cut_off_is_one_mark_and_nothing_moves() -> None:

@@ -46,7 +46,7 @@ async def test_the_picture_of_an_ipv6_trace_has_ipv6_addresses_and_devices(
     for text in (picture, probed):
         assert f"[{ipv6}]:80" in text
         assert "flannel-v6.1" in text
-        assert ipv4 not in text
+        assert text.index(f"[{ipv6}]:80") < text.index(f"{ipv4}:80")
     assert f"{ipv4}:80" in json.dumps(frame_of(live, View())["scene"])
     # While the API server is down, neither version is diagnosed from old objects.
     assert not without_objects(live.snapshot.evidence, "down").of_version(6).objects

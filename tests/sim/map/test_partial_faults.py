@@ -61,7 +61,7 @@ async def test_partial_and_hidden_faults(podwire_cluster: Cluster) -> None:
             ]
         await asyncio.sleep(10)
         assert empty in [each["cause"] for each in frame["findings"]]
-        assert [each for each in texts(frame, "events") if f"Ended: {empty}" in each] == []
+        assert [each for each in texts(frame, "events") if f"Resolved: {empty[:20]}" in each] == []
         async with cluster.hang("node-1"):
             await asyncio.sleep(2)
             assert f"No longer observable: {rule}" in texts(frame, "events")
@@ -72,6 +72,6 @@ async def test_partial_and_hidden_faults(podwire_cluster: Cluster) -> None:
     await sh(cluster, "node-1", "iptables -D FORWARD -p tcp --dport 80 -j DROP")
     frames = live.frames(View())
     ended, gap = texts(await anext(frames), "events")[:2]
-    assert (ended, gap[:12]) == (f"Ended: {rule}", "Not recorded")
+    assert (ended[:40], gap[:12]) == (f"Resolved: {rule}"[:40], "Not recorded")
     await frames.aclose()
     await live.aclose()

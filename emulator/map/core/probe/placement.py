@@ -1,18 +1,17 @@
-"""Where the lines, numbers and notes of a probe go on the map."""
+"""Where the lines of a probe go on the map."""
 
 from __future__ import annotations
 
-import itertools
-import math
+import functools
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.map.core.scene import Box
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
-from podwire.emulator.map.core.scene.geometry import along, beside, bounds
+from podwire.emulator.map.core.scene.geometry import along, beside
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable
 
     from podwire.emulator.map.core.probe.legs import Leg, ProbePath, Stop
     from podwire.emulator.map.core.scene import Layout
@@ -22,14 +21,6 @@ if TYPE_CHECKING:
 _REPLY_SHIFT: Final = 8
 _SEGMENT_EDGE: Final = 12
 _GUTTER: Final = 9
-# The cost of covering a unit of area, compared with that of a unit of distance.
-_COVERS_SCENE: Final = 0.12
-_COVERS_PATH: Final = 0.6
-_COVERS_MARK: Final = 4.0
-_NOTE_GRID: Final = 20
-_NOTE_CANDIDATES: Final = 250
-# The height of the text at the top of a card.
-_CARD_HEADING: Final = 48
 
 
 class Track(NamedTuple):
@@ -47,10 +38,12 @@ class Track(NamedTuple):
 
 def tracks_of(path: ProbePath, layout: Layout) -> dict[int, Track]:
     """Return the tracks by the index of their stage, without those of machines that are gone."""
-    pen, tracks = _Pen(layout), {}
+    # Stages that lead to the same pod or Service share one line.
+    connect = functools.cache(layout.connect)
+    pen, tracks = _Pen(layout, connect), {}
     for index, leg in enumerate(path.legs):
         if leg.kind == "send" or leg.is_back or leg.is_at_client:
-            pen = _Pen(layout)
+            pen = _Pen(layout, connect)
         if track := pen.follow(leg):
             tracks[index] = track
     return tracks
@@ -59,8 +52,8 @@ def tracks_of(path: ProbePath, layout: Layout) -> dict[int, Track]:
 class _Pen:
     """Follows one packet from box to box."""
 
-    def __init__(self, layout: Layout) -> None:
-        self._layout = layout
+    def __init__(self, layout: Layout, connect: Callable[[str, str], list[Point]]) -> None:
+        self._layout, self._connect = layout, connect
         self._machine = ""
         self._box: Box | None = None
 
@@ -92,14 +85,16 @@ class _Pen:
         boxes = boxes or [anchor]
         pod = leg.stops[-1].pod
         if service := layout.boxes.get(leg.service):
-            aside = _link(card, service, 0)
+            aside = self._connect(layout.card(self._machine), leg.service)
             boxes.append(service)
             anchor = anchor if leg.dropped else service
         elif wire and not leg.dropped and (leg.kind == "wire" or leg.is_back):
             request_share = 0.55 if isinstance(layout, FabricLayout) else 0.2
             anchor = Box(*along(wire, 0.75 if leg.is_back else request_share), 0, 0)
         elif pod in layout.boxes and pod not in layout.inside:
-            aside, anchor = _link(card, layout.boxes[pod], 0), layout.boxes[pod]
+            aside, anchor = self._connect(layout.card(self._machine), pod), layout.boxes[pod]
+        for line in lines:
+            layout.space.add_line(line)
         return Track([line for line in lines if line], boxes, anchor, aside)
 
     def _box_of(self, stop: Stop) -> Box | None:
@@ -130,13 +125,18 @@ class _Pen:
 
     def _join(self, start: Box, end: Box, shift: float) -> list[Point]:
         """Return the line between two boxes on a card; a pod's leaves by its left, as its veth."""
-        pods = [self._layout.boxes[name] for name in self._layout.inside]
+        pods = {self._layout.boxes[name]: name for name in self._layout.inside}
         if start not in pods:
             return self._join(end, start, shift)[::-1] if end in pods else _link(start, end, shift)
-        x = start.x - _GUTTER - shift * 0.8
+        x = start.x - (_GUTTER + shift * 0.8 if self._layout.parts else 5 - shift / 3)
         to_gutter = [(start.x, start.cy - shift), (x, start.cy - shift)]
         if end in pods:
             return [*to_gutter, (x, end.cy - shift), (end.x, end.cy - shift)]
+        if end.contains(start):
+            # A card without devices: the line leads to its cable.
+            card = self._layout.homes[pods[start]]
+            port, turn = self._layout.port(card, "nic")[0] + shift, end.bottom - 5 + shift / 3
+            return [*to_gutter, (x, turn), (port, turn), (port, end.bottom)]
         if end.x <= x:
             return [*to_gutter, (x, end.y)]
         turn = end.y - _GUTTER + shift * 0.6
@@ -163,91 +163,3 @@ def _facing(first: Point, second: Point) -> Point:
     if high - low >= 3 * _REPLY_SHIFT:
         return (low + high) / 2, (low + high) / 2
     return sum(first) / 2, sum(second) / 2
-
-
-class Space:
-    """Gives each mark the nearby spot at which it covers the least."""
-
-    def __init__(self, layout: Layout, tracks: Mapping[int, Track]) -> None:
-        self._width, self._height = layout.width, layout.height
-        self._taken = [(box, _COVERS_SCENE) for box in _labels(layout)]
-        for track in tracks.values():
-            covered = [*track.boxes]
-            for line in (*track.lines, track.aside):
-                covered += itertools.starmap(_around, itertools.pairwise(line))
-            # The inside of a card is free.
-            self._taken += [(box, _COVERS_PATH) for box in covered if min(box[2:]) < _CARD_HEADING]
-
-    def beside(self, anchor: Box, radius: float) -> Point:
-        """Reserve a circle beside a box, or on a point, and return its centre."""
-        size = 2 * radius
-        columns = [anchor.x - radius, anchor.right + radius, anchor.x, anchor.right, anchor.cx]
-        columns += [anchor.x - radius - size, anchor.right + radius + size]
-        columns += [anchor.cx - size, anchor.cx + size]
-        rows = (anchor.cy, anchor.y - radius, anchor.bottom + radius)
-        spots = [Box(x - radius, y - radius, size, size) for y in rows for x in columns]
-        if not anchor.w and not any(_shared(spots[2], box) for box in self._marks()):
-            spots = spots[2:3]
-        else:
-            # Several numbers below a wide box read from left to right.
-            best = anchor.cx - (size if anchor.w > 4 * size else 0), anchor.cy + 1
-            spots.sort(key=lambda spot: math.dist((spot.cx, spot.cy), best))
-        box = self._reserve(spots, anchor, 1.0)
-        return box.cx, box.cy
-
-    def near(self, spot: Point, width: float, height: float) -> Box:
-        """Reserve a box near a point."""
-        columns = range(4, max(5, int(self._width - width)), _NOTE_GRID)
-        rows = range(4, max(5, int(self._height - height)), _NOTE_GRID)
-        point = Box(*spot, 0, 0)
-        boxes = [Box(x, y, width, height) for y in rows for x in columns]
-        nearest = sorted(boxes, key=lambda box: _gap(box, point))[:_NOTE_CANDIDATES]
-        return self._reserve(nearest, point, 8.0)
-
-    def _marks(self) -> Iterator[Box]:
-        return (box for box, cost in self._taken if cost == _COVERS_MARK)
-
-    def _reserve(self, boxes: Sequence[Box], anchor: Box, pull: float) -> Box:
-        boxes = [self._inside(box) for box in boxes]
-        reach = bounds(boxes)
-        taken = [pair for pair in self._taken if _shared(pair[0], reach)]
-
-        def cost(box: Box) -> float:
-            covered = sum(_shared(box, other) * weight for other, weight in taken)
-            return covered + pull * _gap(box, anchor)
-
-        best = min(boxes, key=cost)
-        self._taken.append((best, _COVERS_MARK))
-        return best
-
-    def _inside(self, box: Box) -> Box:
-        x = max(0, min(box.x, self._width - box.w))
-        return Box(x, max(0, min(box.y, self._height - box.h)), box.w, box.h)
-
-
-def _labels(layout: Layout) -> Iterator[Box]:
-    """Yield the parts of the scene that have text."""
-    for name, box in layout.boxes.items():
-        if name.startswith(("pod/", "service/")):
-            yield box
-        elif name.startswith(("machine/", "group/")):
-            yield Box(box.x, box.y, box.w, min(box.h, _CARD_HEADING))
-    for parts in layout.parts.values():
-        yield from (box for _, box in parts.values())
-    for lanes in layout.lanes:
-        for y in (lanes.control, lanes.tunnel, lanes.wire):
-            yield Box(layout.width / 2 - 130, y - 10, 260, 20)
-
-
-def _around(start: Point, end: Point) -> Box:
-    x, y = min(start[0], end[0]) - 3, min(start[1], end[1]) - 3
-    return Box(x, y, abs(start[0] - end[0]) + 6, abs(start[1] - end[1]) + 6)
-
-
-def _shared(a: Box, b: Box) -> float:
-    width = min(a.right, b.right) - max(a.x, b.x)
-    return max(0, width) * max(0, min(a.bottom, b.bottom) - max(a.y, b.y))
-
-
-def _gap(a: Box, b: Box) -> float:
-    return math.hypot(max(0, a.x - b.right, b.x - a.right), max(0, a.y - b.bottom, b.y - a.bottom))

@@ -2,7 +2,8 @@
 
 ``inventory`` lists what exists, and its state.  ``arrangement`` (with ``rows``; for a routed
 cluster, ``fabric``) gives everything a box.  ``picture`` then stacks the layers: ``wire``,
-``control``, ``tunnels``, ``cards``, ``traffic`` and ``marks``.
+``control``, ``tunnels``, ``cards``, ``traffic`` and ``marks``.  ``routing`` lays the lines that
+have no fixed lane between the cards, and ``space`` finds a free place for each label.
 """
 
 from podwire.emulator.map.core.scene.arrangement import Layout

@@ -10,36 +10,43 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.map.core.scene.geometry import Box, spread, width_of
+from podwire.emulator.map.core.scene.geometry import Box, bounds, spread, width_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
-from podwire.emulator.map.core.scene.rows import MAX_COLUMNS, Row, areas_of, plan_rows
+from podwire.emulator.map.core.scene.routing import ports, route
+from podwire.emulator.map.core.scene.rows import MAX_COLUMNS, Row, areas_of, plan_rows, runs
+from podwire.emulator.map.core.scene.space import Space
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.map.core.scene.geometry import Point
     from podwire.emulator.map.core.scene.inventory import Inventory, LinkFault
+    from podwire.emulator.map.core.scene.routing import Port
     from podwire.emulator.map.core.snapshot import Snapshot, View
     from podwire.emulator.net.topology import Machine
 
+# The picture's area in a window of 1280 x 720.  A larger picture scrolls, and is never scaled down.
 WIDTH: Final = 940
-HEIGHT: Final = 600
+HEIGHT: Final = 556
 LEFT: Final = 30
 RIGHT: Final = WIDTH - LEFT
 # The cable and the tunnel that join the rows.
 WIRE_SPINE: Final = 12
 TUNNEL_SPINE: Final = WIDTH - 12
 MAX_SERVICES: Final = 6
-MAX_STRIP_PODS: Final = 6
+MAX_STRIP_PODS: Final = 5
 # With more clients than this, they stand among the nodes.
 MAX_CLIENTS_BELOW: Final = 2
-HEADER: Final = 56
+LINE: Final = 14
 POD_PITCH: Final = 28
-MIN_CARD_HEIGHT: Final = 42
+MIN_CARD_HEIGHT: Final = 40
+# A card with one line of text, and the least height of one with devices.
+LOW_CARD: Final = 26
+_WITH_DEVICES: Final = 190
 # The gap between the cards of a row with up to so many columns.
-_GAPS: Final = ((3, 56), (5, 28), (8, 10), (MAX_COLUMNS, 6))
+_GAPS: Final = ((3, 56), (5, 28), (6, 22), (8, 20), (MAX_COLUMNS, 13))
 # The keys of the counters of what has no room.
 MORE_SERVICES: Final = "more/services"
 MORE_PODS: Final = "more/pods"
@@ -68,10 +75,8 @@ class Layout:
     homes: dict[str, str] = field(default_factory=dict)
     lanes: list[Lanes] = field(default_factory=list)
     groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    # The real machine, zone and subnet of each card, where they differ.
-    areas: dict[str, str] = field(default_factory=dict)
-    # The height of the captions above the first row, which flows pass over.
-    heading: float = 0
+    # The style, caption and box of each zone, rack or other area.
+    outlines: list[tuple[str, str, Box]] = field(default_factory=list)
     # The keys of the machines below the segment.
     servers: list[str] = field(default_factory=list)
     # The pods that are named above the machines, and the number of those left out.
@@ -81,6 +86,20 @@ class Layout:
     parts: dict[str, dict[str, tuple[str, Box]]] = field(default_factory=dict)
     # The pods that are named on their machines' cards.
     inside: set[str] = field(default_factory=set)
+    # What lines must not cross; with ``space``, it is set when all boxes have their places.
+    obstacles: tuple[Box, ...] = ()
+    space: Space = field(default_factory=lambda: Space(Box(0, 0, WIDTH, HEIGHT)))
+
+    @property
+    def header(self) -> float:
+        """The height of the name and the addresses on a large card."""
+        return 52 + LINE * self.inventory.is_dual_stack
+
+    @property
+    def services_end(self) -> float:
+        """The lower edge of the tallest Service."""
+        lines = (len(each.addresses) for each in self.inventory.services.values())
+        return 32 + LINE * max((1, *lines))
 
     @property
     def is_detailed(self) -> bool:
@@ -97,9 +116,31 @@ class Layout:
         """The faults that no drawn link shows."""
         return self.inventory.link_faults
 
-    def climb(self, name: str, *, is_source: bool) -> list[Point]:
-        """Return the corners of a flow from a box up to the top row, if it needs a special path."""
-        return []
+    def fixed_lines(self) -> Iterator[list[Point]]:
+        """Yield the corners of the lines whose places the layout itself decides."""
+        for each in self.lanes:
+            heights = {"daemon": each.control, "tunnel": each.tunnel, "nic": each.wire}
+            for role, y in heights.items():
+                yield [(WIRE_SPINE, y), (TUNNEL_SPINE, y)]
+                starts = (self.port(card, role) for card in each.row.keys)
+                yield from ([start, (start[0], y)] for start in starts)
+        for x in (WIRE_SPINE, RIGHT + 8, TUNNEL_SPINE) if self.lanes[1:] else ():
+            yield [(x, self.lanes[0].control), (x, self.lanes[-1].wire)]
+
+    def connect(self, one: str, other: str, sides: str = "lrtb") -> list[Point]:
+        """Return the corners of a new line between two keys; it passes no card."""
+
+        def ports_of(name: str) -> tuple[Port, ...]:
+            box = self.boxes[name]
+            if name in self.inside:
+                return ports(box, self.boxes[self.homes[name]], "lr")
+            kind = name.partition("/")[0]
+            return ports(box, box, {"service": "b", "pod": "tb"}.get(kind, sides))
+
+        area, lines = self.space.area.grown(-4), self.space.lines
+        corners = route(area, self.obstacles, lines, ports_of(one), ports_of(other))
+        self.space.add_line(corners)
+        return [*corners] if corners or sides == "lrtb" else self.connect(one, other)
 
     def shown(self, name: str) -> str:
         """Return the key that is drawn for a key: itself, or the one that counts it, or ""."""
@@ -129,7 +170,7 @@ class Layout:
         box = self.boxes[card]
         if card in self.servers:
             return box.cx + (0 if role == "nic" else -30), box.y
-        return box.x + box.w * {"daemon": 0.19, "tunnel": 0.53, "nic": 0.84}[role], box.bottom
+        return box.x + box.w * {"daemon": 0.18, "tunnel": 0.53, "nic": 0.85}[role], box.bottom
 
     def wire(
         self,
@@ -155,8 +196,7 @@ class Layout:
 def flat_layout(snapshot: Snapshot, view: View) -> Layout:
     """Place the machines, pods and Services of a cluster with one segment."""
     evidence = snapshot.evidence
-    wanted = view.pinned | {view.selected}
-    found = Layout(inventory_of(evidence, view.namespace, wanted))
+    found = Layout(inventory_of(snapshot, view))
     below = [*evidence.topology.of_kind("server"), *evidence.topology.of_kind("gateway")]
     if len(clients := evidence.topology.of_kind("client")) <= MAX_CLIENTS_BELOW:
         below += clients
@@ -169,32 +209,51 @@ def flat_layout(snapshot: Snapshot, view: View) -> Layout:
         machines, view.opened, notable(snapshot, view, found.inventory), evidence.hosts
     )
     found.groups = plan.groups
-    found.areas = {key("machine", name): area for name, area in areas.items()}
+    captions = {key("machine", name): area for name, area in areas.items()}
     for group, members in plan.groups.items():
         found.homes |= {key("machine", each): group for each in members}
         if members[0] in areas and len({areas.get(each) for each in members}) == 1:
-            found.areas[group] = areas[members[0]]
-    _place_rows(found, plan.rows)
-    wire = found.lanes[-1].wire
-    for name, x in zip(found.servers, spread([164] * len(below), LEFT, RIGHT, 70), strict=True):
-        found.boxes[name] = Box(x, found.height - 54, 164, 46)
-    for segment in evidence.topology.segments[:1]:
-        found.boxes[key("segment", segment.name)] = Box(4, wire - 10, WIDTH - 8, 20)
+            captions[group] = areas[members[0]]
+    _place_rows(found, plan.rows, captions)
+    place_servers(found, "".join(each.name for each in evidence.topology.segments[:1]))
     place_workloads(found, snapshot, view, machines)
     return found
+
+
+def place_servers(found: Layout, segment: str) -> None:
+    """Place a segment on the last lane, and the servers below it."""
+    width = found.width
+    if segment:
+        found.boxes[key("segment", segment)] = Box(4, found.lanes[-1].wire - 10, width - 8, 20)
+    row = Box(LEFT, found.height - LOW_CARD - 2, width - 2 * LEFT, LOW_CARD)
+    _place_row(found, dict.fromkeys(found.servers, 240), row, 40)
 
 
 def place_workloads(
     found: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
 ) -> None:
-    """Place the devices of the hosts, the pods and the Services."""
+    """Place the devices of the hosts, the pods and the Services, and measure what is left."""
     wanted = view.pinned | {view.selected}
-    if found.is_detailed:
+    if found.is_detailed and found.lanes[0].bottom - found.lanes[0].top >= _WITH_DEVICES:
         for machine in hosts:
             _place_parts(found, machine, snapshot.evidence)
     _place_pods(found, wanted)
     _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
     _place_services(found, wanted)
+    boxes = {name: box for name, box in found.boxes.items() if name not in found.inside}
+    texts = [
+        Box(box.x + 7, box.y + 5, min(box.w - 10, width_of(caption, bold=True)), 12)
+        for _, caption, box in found.outlines
+    ]
+    bars = [boxes.pop(name) for name in [*boxes] if name.startswith("segment/")]
+    area = Box(0, 0, found.width, found.height)
+    found.space = Space(
+        area, (*boxes.values(), *bars), labels=(*texts, *(e.grown(-4) for e in bars))
+    )
+    # Lines may cross a segment near its ends, where it has no text.
+    found.obstacles = (*boxes.values(), *texts, *(e._replace(x=120, w=e.w - 232) for e in bars))
+    for corners in found.fixed_lines():
+        found.space.add_line(corners)
 
 
 def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
@@ -209,14 +268,12 @@ def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
     return names + [name for name, state in inventory.states.items() if state.tone == "busy"]
 
 
-def _place_rows(found: Layout, rows: Sequence[Row]) -> None:
-    is_single = len(rows) == 1
-    heading = 18 if found.areas else 0
-    top = 138.0 if is_single else 128.0
+def _place_rows(found: Layout, rows: Sequence[Row], captions: Mapping[str, str]) -> None:
+    heading, top = 18 if captions else 0, found.services_end + 78
     # The distances of the lanes below the last row, which have the labels.
-    last_depths = (38, 94, 134) if is_single else (17, 44, 72)
-    band, last_band, footer = 30, last_depths[-1], (86 if is_single else 74)
-    fixed = top + band * (len(rows) - 1) + last_band + footer + heading * len(rows)
+    last_depths = (40, 78, 116) if len(rows) == 1 else (18, 42, 68)
+    band = (58 if len(rows) == 2 else 37) - min(heading, 14)
+    fixed = top + band * (len(rows) - 1) + last_depths[-1] + 50 + heading * len(rows)
     weights = sum(each.weight for each in rows)
     unit = max(MIN_CARD_HEIGHT, (HEIGHT - fixed) / weights)
     found.height = round(fixed + unit * weights)
@@ -228,7 +285,12 @@ def _place_rows(found: Layout, rows: Sequence[Row]) -> None:
         bottom = top + unit * row.weight
         for name, x in zip(row.keys, edges, strict=False):
             found.boxes[name] = Box(x, top, width, bottom - top)
-        depths = last_depths if row is rows[-1] else (7, 14, 22)
+        for caption, cards in runs(row.keys, captions):
+            box = bounds(found.boxes[each] for each in cards).grown(4)
+            found.outlines.append(("area", caption, box._replace(y=top - 21, h=box.h + 17)))
+        if row.caption:
+            found.outlines.append(("area", row.caption, Box(LEFT, top, RIGHT - LEFT, bottom - top)))
+        depths = last_depths if row is rows[-1] else (6, 11.5, 17)
         found.lanes.append(Lanes(row, top, bottom, *(bottom + each for each in depths)))
         top = bottom + band
 
@@ -252,7 +314,7 @@ def _place_parts(found: Layout, machine: Machine, evidence: Evidence) -> None:
         names["daemon"] = daemons[-1]
     parts = found.parts[card] = {}
     for role, name in names.items():
-        width = box.w * {"daemon": 0.3, "tunnel": 0.3, "nic": 0.24}[role]
+        width = box.w * {"daemon": 0.29, "tunnel": 0.36, "nic": 0.23}[role]
         x = found.port(card, role)[0] - width / 2
         if role == "tunnel" and box.w < 190:
             x, width = box.x + 10, x + width - box.x - 10
@@ -276,12 +338,15 @@ def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
         box = found.boxes.get(card)
         if box is None or card in found.servers:
             continue
-        devices_height, indent = (72, 26) if found.is_detailed else (0, 10)
-        room = int((box.h - HEADER - devices_height) // POD_PITCH)
-        named = _first(pods, room, wanted) if room > 1 else []
+        devices_height, indent = (72, 26) if card in found.parts else (2, 10)
+        height, pitch = box.h - found.header - devices_height, POD_PITCH
+        if found.inventory.is_dual_stack and len(pods) * (pitch + LINE) <= height:
+            pitch += LINE
+        room = int(height // pitch)
+        named = _first(pods, room, wanted) if room > 0 and box.w >= 130 else []
         for index, pod in enumerate(named):
-            y = box.y + HEADER + index * POD_PITCH
-            found.boxes[pod.key] = Box(box.x + indent, y, box.w - indent - 10, POD_PITCH - 4)
+            y = box.y + found.header + index * pitch
+            found.boxes[pod.key] = Box(box.x + indent, y, box.w - indent - 10, pitch - 4)
             found.inside.add(pod.key)
 
 
@@ -296,7 +361,7 @@ def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
         )
         return sorted(_first(ranked, MAX_STRIP_PODS, wanted), key=pods.index)
 
-    pods = [each for each in hidden if not found.inside or not each.machine]
+    pods = [each for each in hidden if not found.inside or not each.machine or each.key in talking]
     machine = selected.removeprefix("machine/")
     # The strip does not change under the pointer when one of its pods is selected.
     if (pod := inventory.pods.get(selected)) and pod not in most_notable(pods, view.pinned):
@@ -311,13 +376,20 @@ def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
         found.strip_rest = f"+{counted(rest, 'pod')}"
     elif waiting := [each for each in inventory.pods_on.get("", ()) if each not in pods]:
         found.strip_rest = f"{len(waiting)} Pending"
-    most = min(220, (RIGHT - LEFT - 90 * bool(found.strip_rest)) / max(1, len(found.strip)) - 8)
-    widths = {each.key: min(most, width_of(each.name + each.machine) + 56) for each in found.strip}
+    widths = {each.key: width_of(each.name + each.machine) + 56 for each in found.strip}
     if found.strip_rest:
         widths[MORE_PODS] = 86
-    edges = spread([*widths.values()], LEFT, found.width - LEFT, 28)
-    for (name, width), x in zip(widths.items(), edges, strict=True):
-        found.boxes[name] = Box(x, 94, width, 24)
+    _place_row(found, widths, Box(LEFT, found.services_end + 40, found.width - 2 * LEFT, 24), 28)
+
+
+def _place_row(found: Layout, widths: Mapping[str, float], row: Box, gap: float) -> None:
+    """Center boxes in a row; the widest ones are narrowed until all fit."""
+    for most in range(290, 0, -2):
+        fitted = [min(most, each) for each in widths.values()]
+        if sum(fitted) + 8 * len(fitted) <= row.w:
+            break
+    for name, x, width in zip(widths, spread(fitted, row.x, row.right, gap), fitted, strict=True):
+        found.boxes[name] = row._replace(x=x, w=width)
 
 
 def _place_services(found: Layout, wanted: frozenset[str]) -> None:
@@ -326,14 +398,11 @@ def _place_services(found: Layout, wanted: frozenset[str]) -> None:
     if len(shown) > 2 and shown[-2].is_system and not shown[0].is_system:
         # The user's Services stand in the middle, between the system's.
         shown.insert(0, shown.pop(-2))
-    most = min(200, (RIGHT - LEFT) / max(1, min(len(services), MAX_SERVICES)) - 6)
     widths = {
-        each.key: min(most, max(width_of(each.name, 14, bold=True), width_of(each.address)) + 40)
+        each.key: max((width_of(each.name, 14, bold=True), *map(width_of, each.addresses))) + 40
         for each in shown
     }
     if len(shown) < len(services):
         widths[MORE_SERVICES] = 110
         found.homes |= {each.key: MORE_SERVICES for each in services if each.key not in widths}
-    edges = spread([*widths.values()], LEFT, found.width - LEFT, 56)
-    for (name, width), x in zip(widths.items(), edges, strict=True):
-        found.boxes[name] = Box(x, 10, width, 42)
+    _place_row(found, widths, Box(LEFT, 4, found.width - 2 * LEFT, found.services_end - 4), 56)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import itertools
 import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final
@@ -11,14 +12,20 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import arrangement
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
-from podwire.emulator.map.core.scene.geometry import Box, width_of
-from podwire.emulator.map.core.scene.inventory import DOWN, TONES
+from podwire.emulator.map.core.scene.geometry import (
+    Box,
+    fit_address,
+    fit_pod,
+    width_of,
+    workload_of,
+)
+from podwire.emulator.map.core.scene.inventory import DOWN, TONES, views_of
 from podwire.emulator.map.core.scene.shapes import glyph, path, rect, selectable, text
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.map.core.scene.arrangement import Layout
@@ -46,20 +53,15 @@ def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
         yield _machine(machine, evidence, layout)
         for pod in inventory.pods_on.get(machine.name, ()):
             if pod.key in layout.inside:
-                yield _pod(pod, layout.boxes[pod.key], pod.address)
-    for each in layout.lanes:
-        if each.row.caption:
-            yield text(
-                each.row.caption, layout.width / 2, (each.top + each.bottom) / 2, "middle faint"
-            )
+                yield _pod(pod, layout.boxes[pod.key], pod.addresses)
 
 
 def strip(layout: Layout) -> Iterator[Element]:
     """Yield the pods that are named above the machines."""
     for pod in layout.strip:
-        yield _pod(pod, layout.boxes[pod.key], pod.machine or "no node")
+        yield _pod(pod, layout.boxes[pod.key], [pod.machine or "no node"])
     if box := layout.boxes.get(arrangement.MORE_PODS):
-        yield text(layout.strip_rest, box.x + 4, box.cy, "faint halo")
+        yield text(layout.strip_rest, box.x + 4, box.cy, "faint", box.w - 4)
 
 
 def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
@@ -67,27 +69,23 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
     box, state = layout.boxes[name], layout.inventory.states[machine.name]
     pods = layout.inventory.pods_on.get(machine.name, [])
     node = evidence.nodes.get(machine.name)
-    address = format_ip(machine.ip) if machine.interfaces else f"on {machine.runs_on}"
-    subnets = ", ".join(map(_as_prefix, node["subnets"])) if node else ""
-    if name in layout.servers:
-        content = _server(machine.name, address, state, box)
-    elif box.h < _MIN_TWO_LINES:
-        content = [*_line(machine.name, address, state, len(pods), box)]
-    elif machine.kind == "router":
+    addresses = [_addresses(machine.name, each) for each in views_of(evidence)]
+    address = addresses[0][0]
+    if machine.kind == "router":
         address = f"AS {machine.asn}" if machine.speaks_bgp else "no BGP"
-        content = _router(machine.name, address, state, box)
-    elif box.w >= 130 and box.h >= 76:
-        content = [*_header(machine.name, address, subnets, state, box)]
+    if box.h < _MIN_TWO_LINES:
+        content = [*_line(machine.name, address, state, len(pods), box)]
+    elif box.w >= 130 and box.h >= layout.header + 22:
+        content = [*_header(machine.name, addresses, state, box)]
         content += _pod_summary(pods, layout, box)
         devices = node["namespaces"][0]["devices"] if node else ()
         content += _devices(
             name, pods, layout, has_veths=any(each["kind"] == "veth" for each in devices)
         )
-        if layout.is_detailed and state.name in DOWN:
-            content.append(text(state.word, box.cx, box.bottom - 36, "large strong middle bad"))
     else:
         content = [*_compact(machine.name, address, state, pods, box)]
-    facts = (machine.name, state.word, address, subnets, pods and counted(len(pods), "pod"))
+    known = dict.fromkeys((address, *itertools.chain(*addresses)))
+    facts = (machine.name, state.word, *known, counted(len(pods), "pod") if pods else "")
     return selectable(
         name,
         ", ".join(each for each in facts if each),
@@ -96,6 +94,13 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
         *content,
         data_state=state.name,
     )
+
+
+def _addresses(name: str, view: Evidence) -> tuple[str, str]:
+    """Return a machine's address and its pods' subnets in one IP version."""
+    machine, node = view.topology.by_name[name], view.nodes.get(name)
+    address = format_ip(machine.ip) if machine.interfaces else f"on {machine.runs_on}"
+    return address, ", ".join(map(_as_prefix, node["subnets"])) if node else ""
 
 
 def _as_prefix(subnet: str) -> str:
@@ -117,29 +122,9 @@ def _word_style(state: State) -> str:
     return "faint" if state.tone == "good" else state.tone
 
 
-def _server(name: str, address: str, state: State, box: Box) -> list[Element]:
-    return [
-        glyph(state.tone, box.x + 15, box.y + 15),
-        text(name, box.x + 27, box.y + 15, "medium strong", box.w - 34),
-        text(address, box.x + 10, box.y + 33, "faint", box.w - 26 - width_of(state.word)),
-        text(state.word, box.right - 8, box.y + 33, f"end {_word_style(state)}"),
-    ]
-
-
-def _router(name: str, system: str, state: State, box: Box) -> list[Element]:
-    note, room = state.word, box.w - 23
-    if state.tone == "good":
-        note = system if width_of(system) <= room else system.removeprefix("AS ")
-    return [
-        text(name, box.cx, box.y + 14, f"{_name_style(box)} middle", box.w - 8),
-        glyph(state.tone, max(box.x + 11, box.cx - 34), box.y + 31),
-        text(note, max(box.x + 20, box.cx - 25), box.y + 31, _word_style(state), room),
-    ]
-
-
 def _line(name: str, note: str, state: State, pods: int, box: Box) -> Iterator[Element]:
     yield glyph(state.tone, box.x + 9, box.cy)
-    yield text(name, box.x + 17, box.cy, "strong" if box.w > 95 else "", box.w - 17)
+    yield text(name, box.x + 16, box.cy, "strong" if box.w > 95 else "", box.w - 20.5)
     notes = [state.word]
     if state.tone == "good":
         notes = [f"{note} · {counted(pods, 'pod')}", note] if pods else [note]
@@ -148,29 +133,36 @@ def _line(name: str, note: str, state: State, pods: int, box: Box) -> Iterator[E
         yield text(shown, box.right - 6, box.cy, f"end {_word_style(state)}")
 
 
-def _header(name: str, address: str, subnets: str, state: State, box: Box) -> Iterator[Element]:
+def _header(
+    name: str, addresses: Sequence[tuple[str, str]], state: State, box: Box
+) -> Iterator[Element]:
     size, style = (16, "large strong") if box.w >= 190 else (14, "medium strong")
     word = width_of(state.word) + 24
     # A long name moves the state to the second line.
     is_beside = box.w >= 190 or width_of(name, size, bold=True) + word + 14 <= box.w
-    word_y = box.y + (20 if is_beside else 40)
+    word_y = box.y + (20 if is_beside else 39)
     yield text(name, box.x + 12, box.y + 20, style, box.w - 14 - (word if is_beside else 8))
     yield glyph(state.tone, box.right - word + 5, word_y)
     yield text(state.word, box.right - 10, word_y, f"end {state.tone}")
-    room = box.w - 22 - (0 if is_beside else word - 8)
-    if width_of(address) <= room:
-        yield text(address, box.x + 12, box.y + 40, "faint")
-    room -= width_of(address) + 6
-    if subnets and room >= 80:
-        yield text(subnets_label(subnets, room), box.right - 10, box.y + 40, "end faint", room)
+    for line, (address, subnets) in enumerate(addresses):
+        y = box.y + 39 + line * arrangement.LINE
+        room = box.w - 22 - (0 if is_beside or line else word)
+        # The pods' subnet tells more than the first groups of the address.
+        short = fit_address(address, max(room / 2, room - width_of(subnets) - 8, min(room, 92)))
+        yield text(short, box.x + 12, y, "faint")
+        if subnets:
+            label = subnets_label(subnets, room - width_of(short) - 8)
+            yield text(label, box.right - 10, y, "end faint")
 
 
 def subnets_label(subnets: str, room: float) -> str:
-    """Label a node's subnets; one that is too wide loses the octets that nodes have in common."""
-    labels = [f"pods {subnets}", subnets]
-    if subnets.count(".") == 3:
-        labels.append("…" + subnets.split(".", 2)[2])
-    return next((each for each in labels if width_of(each) <= room), subnets)
+    """Label a node's subnets; one that is too wide loses the groups that nodes have in common."""
+    if width_of(f"pods {subnets}") <= room:
+        return f"pods {subnets}"
+    first, *others = subnets.split(", ")
+    more = f" +{len(others)}" if others else ""
+    short = fit_address(first, room - width_of(more)) if room >= 70 else ""
+    return short and short + more
 
 
 def _pod_summary(pods: list[Pod], layout: Layout, box: Box) -> Iterator[Element]:
@@ -178,9 +170,9 @@ def _pod_summary(pods: list[Pod], layout: Layout, box: Box) -> Iterator[Element]
     rest = [each for each in pods if each.key not in layout.inside]
     if rest:
         named = len(pods) - len(rest)
-        y = box.y + arrangement.HEADER + named * arrangement.POD_PITCH + 8
+        y = box.y + layout.header + named * arrangement.POD_PITCH + 10
         label = f"+{len(rest)} more" if named else counted(len(rest), "pod")
-        x = box.x + (38 if layout.is_detailed else 17)
+        x = box.x + (38 if layout.parts else 22)
         yield glyph(max((each.state.tone for each in rest), key=TONES.index), x, y)
         yield text(label, x + 11, y, "faint")
 
@@ -208,7 +200,8 @@ def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> 
         data = "".join(f"M{end.x:.1f} {end.cy:.1f}h-4q-5 0-5 5V{bridge.y:.1f}" for end in ends)
         first, nic = parts.get("tunnel", parts["nic"])[1], parts["nic"][1]
         data += f"M{first.cx:.1f} {bridge.bottom:.1f}V{first.y:.1f}"
-        yield path(f"{data}M{first.cx:.1f} {nic.cy:.1f}H{nic.cx:.1f}V{box.bottom:.1f}", "veth")
+        data += f"M{first.right:.1f} {nic.cy:.1f}H{nic.x:.1f}" if first != nic else ""
+        yield path(f"{data}M{nic.cx:.1f} {nic.bottom:.1f}V{box.bottom:.1f}", "veth")
     for role, (name, part) in parts.items():
         if role == "bridge":
             routed = "a route to each pod" if has_veths else "no pods attached"
@@ -220,20 +213,28 @@ def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> 
         yield element("g", element("title", label), shape, caption, class_=f"device {style}")
 
 
-def _pod(pod: Pod, box: Box, place: str) -> Element:
-    note = place if pod.state.tone == "good" else pod.state.word
-    if width_of(note) + min(70, width_of(pod.name)) + 36 > box.w:
+def _pod(pod: Pod, box: Box, places: Sequence[str]) -> Element:
+    note = "".join(places[:1]) if pod.state.tone == "good" else pod.state.word
+    # The workload's name matters more than its address.
+    needed = width_of(workload_of(pod.name) + "…") if pod.state.tone == "good" else 60
+    if width_of(note) + min(needed, 110, width_of(pod.name)) + 36 > box.w:
         note = ""
-    room = box.w - 30 - (width_of(note) + 6 if note else 0)
-    facts = (pod.key.replace("/", " ", 1), pod.state.word, pod.address, pod.machine)
+    room = box.w - 28 - (width_of(note) + 8 if note else 0)
+    # A tall box has a second line for the addresses that are not beside the name.
+    rest = [each for each in places if each != note and box.h > arrangement.POD_PITCH]
+    second = " · ".join(rest)
+    if width_of(second) > box.w - 16:
+        second = fit_address(max(rest, key=len), box.w - 16)
+    facts = (pod.key.replace("/", " ", 1), pod.state.word, *pod.addresses, pod.machine)
     return selectable(
         pod.key,
         ", ".join(filter(None, facts)),
         f"pod {pod.state.tone}{' system' if pod.is_system else ''}",
         rect(box, "body"),
-        glyph(pod.state.tone, box.x + 12, box.cy),
-        text(pod.name, box.x + 23, box.cy, "name", room),
-        text(note, box.right - 7, box.cy, f"end {_word_style(pod.state)}"),
+        glyph(pod.state.tone, box.x + 12, box.y + 12),
+        text(fit_pod(pod.name, room), box.x + 23, box.y + 12, "name"),
+        text(note, box.right - 7, box.y + 12, f"end {_word_style(pod.state)}"),
+        text(second, box.right - 7, box.y + 27, "end faint") if second else None,
         data_state=pod.state.name,
     )
 
@@ -244,13 +245,18 @@ def _service(service: Service, box: Box) -> Element:
     # Without pods, a Service may have other endpoints, as that of the API server has.
     count = sum(service.endpoints.values())
     ready = f", {counted(count, 'ready pod')}" if service.endpoints else ""
+    top = box.cy - len(service.addresses) * arrangement.LINE / 2
+    lines = [
+        text(each, box.cx, top + 1 + line * arrangement.LINE, "faint middle", box.w - 24)
+        for line, each in enumerate(service.addresses, 1)
+    ]
     return selectable(
         service.key,
-        f"Service {service.key.partition('/')[2]}, {service.address}{ready}",
+        f"Service {service.key.partition('/')[2]}, {', '.join(service.addresses)}{ready}",
         f"service{' system' if service.is_system else ''}",
         path(f"{outline}H{box.x + 13:.1f}z", "body"),
-        text(service.name, box.cx, box.y + 13, "medium strong middle name", box.w - 26),
-        text(service.address, box.cx, box.y + 30, "faint middle", box.w - 22),
+        text(service.name, box.cx, top - 1, "medium strong middle name", box.w - 26),
+        *lines,
     )
 
 
@@ -270,7 +276,7 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
         glyph(worst.tone, box.x + 12, box.bottom - 13),
         text(summary if is_large else word, box.x + 21, box.bottom - 13, worst.tone, box.w - 21),
     ]
-    if is_large:
+    if is_large and box.h >= 58:
         content.append(text(f"to {members[-1]}", box.x + 8, box.y + 32, "faint", box.w - 12))
         if width_of(summary + pods) < box.w - 34:
             content.append(text(pods, box.right - 8, box.bottom - 13, "end faint"))
@@ -278,7 +284,7 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
             for index, state in enumerate(states):
                 x, y = box.x + 13 + index % 10 * 14, box.y + 48 + index // 10 * 12
                 content.append(glyph(state.tone, x, y))
-    else:
+    elif box.h >= 52:
         share = f"{len(alike)} of {len(members)}"
         content.append(text(share, box.x + 8, box.cy + 1, "faint", box.w - 10))
     if isinstance(layout, FabricLayout):

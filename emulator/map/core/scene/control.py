@@ -9,8 +9,9 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.arrangement import LEFT, RIGHT
-from podwire.emulator.map.core.scene.geometry import Box, arc, rounded
-from podwire.emulator.map.core.scene.shapes import break_mark, path, pill, rect
+from podwire.emulator.map.core.scene.geometry import arc, rounded
+from podwire.emulator.map.core.scene.shapes import path
+from podwire.emulator.map.core.scene.space import spots_on
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Session
     from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.map.core.scene.space import Drawn
 
 # Sessions with servers, which are marked when they fail.
 SERVERS: Final = ("API", "etcd")
@@ -39,7 +41,7 @@ def protocols(evidence: Evidence) -> list[str]:
     return [each for each in (*direct, *_STORED) if each in used]
 
 
-def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Element]]:
+def control(evidence: Evidence, layout: Layout) -> tuple[Drawn, Drawn]:
     """Return the lines of the control plane, and the labels and marks that lie on top."""
     protocol = next(iter(protocols(evidence)), "")
     sessions = [
@@ -52,13 +54,10 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     cards = {layout.card(name) for name, each in sessions if each["protocol"] == protocol}
     lanes = layout.lanes[-1]
     x, y = layout.width / 2, lanes.control
-    lines: list[Element] = []
+    lines: Drawn = []
     marked = sessions
     has_members = _has_members(protocol, sessions)
-    if has_members and layout.is_detailed:
-        lines += _ring(cards, layout)
-        y += 12
-    elif protocol not in _STORED and layout.is_detailed:
+    if protocol not in _STORED and layout.is_detailed and not has_members:
         lines += pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
         marked = [
             each for each in sessions if each[1]["protocol"] != protocol or not each[1]["peer"]
@@ -75,7 +74,8 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
         end = layout.port(etcd, "daemon")
         lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
         x = end[0]
-    label = pill(summary(protocol, sessions, evidence), (x, y), "control", 420)
+    spots = spots_on([(x - 200, y), (x + 200, y)])[: 1 if protocol == "mesh" else 7]
+    label = layout.space.pill(summary(protocol, sessions, evidence), spots, "control", 200)
     return lines, [label, *_roles(sessions, layout), *broken(marked, layout)]
 
 
@@ -117,7 +117,7 @@ def summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Eviden
     return " · ".join(filter(None, facts))
 
 
-def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element | None]:
     """Label the route reflectors, and the AS numbers of few nodes if they differ."""
     numbers = {layout.card(name): each["local_as"] for name, each in sessions if "local_as" in each}
     reflectors = {layout.card(name) for name, each in sessions if each.get("is_reflector")}
@@ -129,38 +129,29 @@ def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Elem
         if facts and card:
             x, y = layout.port(card, "daemon")
             center = (x + 10, y + 14) if layout.is_detailed else (x + 20, y + 9)
-            yield pill(" · ".join(facts), center, "control")
+            yield layout.space.pill(" · ".join(facts), [center], "control", 30)
 
 
-def pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+def pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element | None]:
     """Yield a curve for each session; one that is down at either end is down."""
     found: dict[frozenset[str], Session] = {}
     for name, each in sorted(sessions, key=lambda each: not each[1]["up"]):
         found[frozenset((layout.card(name), layout.card(each["peer"])))] = each
-    cards = [*layout.lanes[0].row.keys, *layout.servers]
+    lanes = layout.lanes[0]
+    cards, most = [*lanes.row.keys, *layout.servers], lanes.control - lanes.bottom + 4
     for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
         if session := found.get(frozenset((one, other))):
-            depth = 6 + 42 * min(1, (second - first) / max(1, len(layout.lanes[0].row.keys) - 1))
+            depth = 6 + most * min(1, (second - first) / max(1, len(lanes.row.keys) - 1))
             start, end = layout.port(one, "daemon"), layout.port(other, "daemon")
-            data, _ = arc(start, end, -20 if other in layout.servers else depth)
+            corners = layout.connect(one, other) if other in layout.servers else []
+            data = rounded(corners) if corners else arc(start, end, depth)
             style = f"session {session['protocol'].lower()}{'' if session['up'] else ' down'}"
             title = element("title", f"{session['protocol']}: {session['state']}")
             yield element("path", title, d=data, class_=style)
             if not session["up"]:
-                # The point after a quarter of the curve, which no label covers.
-                yield break_mark((start[0] + (end[0] - start[0]) * 0.156, start[1] + depth * 0.75))
-
-
-def _ring(cards: set[str], layout: Layout) -> Iterator[Element]:
-    lanes = layout.lanes[0]
-    ports = [layout.port(each, "daemon") for each in lanes.row.keys]
-    left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 20
-    left, right = min(left, layout.width / 2 - 140), max(right, layout.width / 2 + 140)
-    yield rect(Box(left, top, right - left, 32), "session members", 16)
-    for card, (x, y) in zip(lanes.row.keys, ports, strict=True):
-        if card in cards:
-            yield path(f"M{x:.1f} {y:.1f}V{top:.1f}", "session")
-            yield element("circle", cx=x, cy=top, r=5.5, class_="member")
+                # The point after a quarter of the curve.
+                spot = start[0] + (end[0] - start[0]) * 0.156, start[1] + depth * 0.75
+                yield layout.space.break_mark(corners[1] if corners else spot)
 
 
 def _rails(cards: set[str], layout: Layout, protocol: str) -> Element:
@@ -178,7 +169,7 @@ def _rails(cards: set[str], layout: Layout, protocol: str) -> Element:
     return path(data, f"session {protocol.lower()}{'' if layout.is_detailed else ' thin'}")
 
 
-def broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+def broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element | None]:
     """Mark few machines that explain all failed sessions: one node against 29 is one mark."""
     down = [(name, each) for name, each in sessions if not each["up"]]
     failed = [(name, each["peer"]) for name, each in down if each["peer"] not in ("", name)]
@@ -187,4 +178,4 @@ def broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Elem
         names |= near | far if len(near) == len(far) else min(near, far, key=len)
     for card in sorted({layout.card(each) for each in names} - {""}):
         x, y = layout.port(card, "daemon")
-        yield break_mark((x, y + (-9 if card in layout.servers else 9)))
+        yield layout.space.break_mark((x, y + (-9 if card in layout.servers else 9)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -13,11 +14,16 @@ Point = tuple[float, float]
 
 # The font is unknown, so these widths, as parts of the font size, are those of a wide one.
 _WIDTHS: Final = {
-    **dict.fromkeys(" .,:;·/|!'()-fijlrtI", 0.37),
-    **dict.fromkeys("ABCDEFGHKNOPQRUVXYZ", 0.72),
-    **dict.fromkeys("mwMW@%", 0.95),
+    **dict.fromkeys(" .,:;·/|'ijlIJ", 0.34),
+    **dict.fromkeys("!()[]-frt", 0.42),
+    **dict.fromkeys("csz", 0.55),
+    **dict.fromkeys("ABCDGHKNOQRUVXZ", 0.79),
+    **dict.fromkeys("w#&+<=>^~✕→↔±", 0.84),
+    **dict.fromkeys("mMW@%…", 1.0),
 }
-_BOLD: Final = 1.12
+_BOLD: Final = 1.14
+# What controllers append to a workload's name: a template's hash, and a random suffix.
+_GENERATED: Final = re.compile(r"(-[b-df-hj-np-tv-xz0-9]{6,10})?-[b-df-hj-np-tv-xz2-9]{5}$")
 _FIRST_WIDE_CHARACTER: Final = "\u1100"
 
 
@@ -45,6 +51,15 @@ class Box(NamedTuple):
     def bottom(self) -> float:
         return self.y + self.h
 
+    def grown(self, margin: float) -> Box:
+        """Return the box with a margin on each side."""
+        return Box(self.x - margin, self.y - margin, self.w + 2 * margin, self.h + 2 * margin)
+
+    def contains(self, other: Box) -> bool:
+        """Return whether another box lies within this one."""
+        across = self.x <= other.x and other.right <= self.right
+        return across and self.y <= other.y and other.bottom <= self.bottom
+
     def overlaps(self, other: Box) -> bool:
         """Return whether two boxes share an area."""
         across = self.x < other.right and other.x < self.right
@@ -57,7 +72,7 @@ def width_of(text: str, size: float = 12, *, bold: bool = False) -> float:
 
 
 def _character_width(character: str) -> float:
-    return _WIDTHS.get(character, 0.63 if character < _FIRST_WIDE_CHARACTER else 1.0)
+    return _WIDTHS.get(character, 0.64 if character < _FIRST_WIDE_CHARACTER else 1.0)
 
 
 def fit(text: str, width: float, size: float = 12, *, bold: bool = False) -> str:
@@ -68,6 +83,27 @@ def fit(text: str, width: float, size: float = 12, *, bold: bool = False) -> str
         tail = kept // 3
         short = f"{text[: kept - tail]}…{text[len(text) - tail :]}"
     return short if kept > 0 else ""
+
+
+def workload_of(pod: str) -> str:
+    """Return a pod's name without the parts that its controllers generated."""
+    return _GENERATED.sub("", pod) or pod
+
+
+def fit_pod(name: str, width: float) -> str:
+    """Shorten a pod's name; the generated parts go first, so the workload stays recognizable."""
+    workload = workload_of(name)
+    if workload == name:
+        return fit(name, width)
+    choices = [name, f"{workload}-…{name[-5:]}", f"{workload}…{name[-3:]}"]
+    choices += [f"{workload[:kept]}…" for kept in range(len(workload), 0, -1)]
+    return next((each for each in choices if width_of(each) <= width), "")
+
+
+def fit_address(address: str, width: float) -> str:
+    """Shorten an address or a prefix by its first groups, which a cluster's have in common."""
+    ends = (f"…{address[each.end() :]}" for each in re.finditer(r"\w[.:](?=\w)", address))
+    return next((each for each in (address, *ends) if width_of(each) <= width), "")
 
 
 def spread(widths: Sequence[float], left: float, right: float, max_gap: float) -> list[float]:
@@ -95,12 +131,11 @@ def rounded(points: Sequence[Point], radius: float = 10) -> str:
     return f"{data}L{points[-1][0]:.1f} {points[-1][1]:.1f}"
 
 
-def arc(start: Point, end: Point, depth: float) -> tuple[str, Point]:
-    """Return the data of a curve that hangs below two points, and its middle."""
+def arc(start: Point, end: Point, depth: float) -> str:
+    """Return the data of a curve that hangs below two points."""
     (x1, y1), (x2, y2) = start, end
     low = max(y1, y2) + depth * 4 / 3
-    data = f"M{x1:.1f} {y1:.1f}C{x1:.1f} {low:.1f} {x2:.1f} {low:.1f} {x2:.1f} {y2:.1f}"
-    return data, ((x1 + x2) / 2, (y1 + y2 + 6 * low) / 8)
+    return f"M{x1:.1f} {y1:.1f}C{x1:.1f} {low:.1f} {x2:.1f} {low:.1f} {x2:.1f} {y2:.1f}"
 
 
 def along(line: Sequence[Point], share: float) -> Point:
@@ -138,4 +173,7 @@ def beside(line: Sequence[Point], distance: float) -> list[Point]:
     ):
         scale = distance / max(0.5, 1 + one[0] * other[0] + one[1] * other[1])
         moved.append((x + (one[0] + other[0]) * scale, y + (one[1] + other[1]) * scale))
+    # The ends of a diagonal line stay on the edges of their cards.
+    for end, normal in ((0, normals[0]), (-1, normals[-1])):
+        moved[end] = moved[end][0], (points if normal[0] else moved)[end][1]
     return moved

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished
-from podwire.emulator.diagnosis.core.objects import condition, machine_of
+from podwire.emulator.diagnosis.core.objects import condition, external_addresses, machine_of
 from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.map.core.keys import object_key
@@ -14,9 +14,10 @@ from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.map.core.snapshot import Snapshot, View
     from podwire.emulator.net.topology import Machine
 
 # From the best to the worst.
@@ -58,7 +59,8 @@ class Pod(NamedTuple):
 
     key: str
     name: str
-    address: str
+    # That of the IP version which is viewed comes first.
+    addresses: tuple[str, ...]
     machine: str
     state: State
     is_system: bool
@@ -69,7 +71,8 @@ class Service(NamedTuple):
 
     key: str
     name: str
-    address: str
+    # The cluster IPs with the ports, and then the external addresses.
+    addresses: tuple[str, ...]
     endpoints: Mapping[str, bool]
     is_system: bool
 
@@ -97,18 +100,24 @@ class Inventory:
     pods_on: Mapping[str, list[Pod]]
     services: Mapping[str, Service]
     link_faults: list[LinkFault]
+    is_dual_stack: bool
 
 
-def inventory_of(evidence: Evidence, namespace: str, wanted: frozenset[str]) -> Inventory:
-    """List the machines, and the objects that are in a namespace or have a ``wanted`` key."""
+def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
+    """List the machines, the namespace's objects, and those that its pods fail to reach."""
+    evidence, namespace, wanted = snapshot.evidence, view.namespace, {*view.pinned, view.selected}
+    for flow in snapshot.flows:
+        if flow.has_failed and flow.client.startswith(key("pod", namespace) + "/"):
+            wanted.update(flow[:3])
 
-    def shown(kind: str) -> list[tuple[str, Object]]:
-        found = [(object_key(kind.lower(), each), each) for each in evidence.all(kind)]
-        return [
-            (name, each)
-            for name, each in found
-            if namespace in ("", each["metadata"].get("namespace")) or name in wanted
-        ]
+    def shown(kind: str) -> Iterable[tuple[str, list[Object]]]:
+        """Return each object as each IP version sees it."""
+        found: dict[str, list[Object]] = {}
+        for each in (obj for seen in views_of(evidence) for obj in seen.all(kind)):
+            name = object_key(kind.lower(), each)
+            if namespace in ("", each["metadata"].get("namespace")) or name in wanted:
+                found.setdefault(name, []).append(each)
+        return found.items()
 
     nodes = {each["metadata"]["name"]: each for each in evidence.all("Node")}
     machines = {name: machine_of(name, evidence) for name in nodes}
@@ -123,11 +132,18 @@ def inventory_of(evidence: Evidence, namespace: str, wanted: frozenset[str]) -> 
     pods_on: dict[str, list[Pod]] = {}
     for pod in pods:
         pods_on.setdefault(pod.machine, []).append(pod)
-    endpoints = _endpoints(evidence)
+    endpoints = _endpoints(evidence.origin or evidence)
     services = [_service(name, each, endpoints.get(name, {})) for name, each in shown("Service")]
     services.sort(key=lambda each: (each.is_system, each.key))
     by_key = {each.key: each for each in services}
-    return Inventory(states, {each.key: each for each in pods}, pods_on, by_key, faults)
+    is_dual = len(evidence.versions) > 1
+    return Inventory(states, {each.key: each for each in pods}, pods_on, by_key, faults, is_dual)
+
+
+def views_of(evidence: Evidence) -> list[Evidence]:
+    """Return the evidence itself, and in a dual-stack cluster that of the other IP version."""
+    others = (each for each in evidence.versions if each != evidence.version)
+    return [evidence, *map(evidence.of_version, others)]
 
 
 def is_marked_ready(obj: Object) -> bool:
@@ -175,7 +191,10 @@ def _machine_state(
     return "ready" if ready[name] else "not-ready"
 
 
-def _pod(name: str, pod: Object, machines: Mapping[str, str], states: Mapping[str, State]) -> Pod:
+def _pod(
+    name: str, views: list[Object], machines: Mapping[str, str], states: Mapping[str, State]
+) -> Pod:
+    pod = views[0]
     meta, status = pod["metadata"], pod.get("status", {})
     node = pod["spec"].get("nodeName", "")
     machine = machines.get(node, node)
@@ -192,7 +211,8 @@ def _pod(name: str, pod: Object, machines: Mapping[str, str], states: Mapping[st
         state = State("not-ready", "not ready" if node else "Pending", "busy")
     is_system = meta.get("namespace") == "kube-system"
     machine = machine if machine in states else ""
-    return Pod(name, meta["name"], status.get("podIP", ""), machine, state, is_system)
+    addresses = dict.fromkeys(each.get("status", {}).get("podIP") for each in views)
+    return Pod(name, meta["name"], tuple(filter(None, addresses)), machine, state, is_system)
 
 
 def _endpoints(evidence: Evidence) -> dict[str, dict[str, bool]]:
@@ -209,11 +229,20 @@ def _endpoints(evidence: Evidence) -> dict[str, dict[str, bool]]:
     return found
 
 
-def _service(name: str, service: Object, endpoints: Mapping[str, bool]) -> Service:
-    meta, spec = service["metadata"], service.get("spec", {})
+def _cluster_address(service: Object) -> str:
+    spec = service.get("spec", {})
     address = spec.get("externalName") or spec.get("clusterIP", "")
     ports = ",".join(dict.fromkeys(str(each["port"]) for each in spec.get("ports") or ()))
     host = "headless" if address == "None" else address
-    address = join_host_port(host, ports) if host and ports else host or ports
+    return join_host_port(host, ports) if host and ports else host
+
+
+def _service(name: str, views: list[Object], endpoints: Mapping[str, bool]) -> Service:
+    meta, addresses = views[0]["metadata"], [*filter(None, map(_cluster_address, views))]
+    external = ", ".join(dict.fromkeys(ip for each in views for ip in external_addresses(each)))
+    if views[0].get("spec", {}).get("type") == "LoadBalancer":
+        addresses.append(f"LB {external or 'pending'}")
+    elif external:
+        addresses.append(f"external {external}")
     is_system = meta.get("namespace") == "kube-system" or name == "service/default/kubernetes"
-    return Service(name, meta["name"], address, endpoints, is_system)
+    return Service(name, meta["name"], tuple(dict.fromkeys(addresses)), endpoints, is_system)

@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import traffic, tunnels, wire
-from podwire.emulator.map.core.scene.arrangement import flat_layout
+from podwire.emulator.map.core.scene.arrangement import HEIGHT, WIDTH, flat_layout
 from podwire.emulator.map.core.scene.cards import cards, strip
 from podwire.emulator.map.core.scene.control import control
 from podwire.emulator.map.core.scene.fabric import links
 from podwire.emulator.map.core.scene.fabric.arrangement import fabric_layout
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.fabric.sessions import sessions as fabric_sessions
+from podwire.emulator.map.core.scene.geometry import rounded
 from podwire.emulator.map.core.scene.marks import marks
+from podwire.emulator.map.core.scene.shapes import path
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.map.core.scene.space import Drawn
     from podwire.emulator.map.core.snapshot import Snapshot, View
 
-# The page scrolls a larger picture of a routed cluster, instead of scaling it down.
-MAX_SCALED: Final = 1200
 # The place in an overlay where the picture's labels are repeated, above the overlay's lines.
 LABELS: Final = element("g", class_="labels", aria_hidden="true")
 
@@ -39,43 +42,54 @@ def draw(
 ) -> Element:
     """Return the ``svg`` element of a snapshot, with the result of ``overlay`` on top."""
     evidence, places = snapshot.evidence, layout(snapshot, view)
-    chosen = _chosen(places, view.selected)
-    near = _neighbors(snapshot, places, chosen)
+    # A probe takes the place of the selection: it dims only the flows, and hides rates.
+    snapshot = replace(snapshot, loads=(), nic_loads=()) if overlay else snapshot
+    chosen = {"probe"} if overlay else _chosen(places, view.selected)
+    near = set() if overlay else _neighbors(snapshot, places, chosen)
 
-    def group(layer: str, children: Iterable[Element]) -> Element:
+    def group(layer: str, children: Iterable[Element | None]) -> Element:
         """Keep the group of a hidden layer, so that the page's elements stay in their places."""
         shown = children if not layer or layer in view.layers else ()
-        lit = (_highlight(each, view.selected, near) for each in shown)
+        lit = (_highlight(each, view.selected, near) for each in shown if each)
         return element("g", *lit, data_layer=layer or None)
 
-    has_control = "control" in view.layers
-    if isinstance(places, FabricLayout):
-        areas, (lines, labels) = links.areas(places), links.links(snapshot, places)
-        sessions, session_labels = fabric_sessions(evidence, places) if has_control else ([], [])
-    else:
-        areas, lines, labels = wire.areas(places), [], []
-        sessions, session_labels = control(evidence, places) if has_control else ([], [])
+    # All lines are laid before the labels; of both, the more important ones choose first.
+    faults = wire.fault_lines(places) if "wire" in view.layers else {}
+    detours = tunnels.detours(evidence, places) if "tunnels" in view.layers else []
+    arrows = traffic.lay_arrows(snapshot.flows if "traffic" in view.layers else (), places, chosen)
+    endpoints = group("", traffic.endpoints(places, chosen, arrows))
+    fault_labels = group("wire", wire.faults(places, faults))
+    tunnel_faults = group("tunnels", tunnels.faults(evidence, places))
+    lines, link_labels = links.links(snapshot, places) if "wire" in view.layers else ([], [])
+    numbers = group("", marks(snapshot, places))
+    detour_labels = [places.space.pill(label, spots, "detour", 80) for _, label, spots in detours]
+    sessions, session_labels = _control(evidence, places) if "control" in view.layers else ([], [])
+    pipes = [*tunnels.tunnels(evidence, places)] if "tunnels" in view.layers else []
+    flows, flow_labels = traffic.flows(arrows, places, chosen)
     layers = (
-        group("", areas),
+        group("", wire.areas(places)),
         group("wire", (*wire.cables(snapshot, places), *lines)),
         group("", wire.selected_link(places, view.selected)),
         group("control", sessions),
-        group("tunnels", tunnels.tunnels(evidence, places)),
+        group("tunnels", pipes[:1]),
         group("", wire.segment(snapshot, places)),
         group("", cards(evidence, places, view.opened)),
-        group("", traffic.endpoints(places, chosen)),
-        group("traffic", traffic.flows(snapshot.flows, places, chosen)),
+        endpoints,
+        group("traffic", flows),
         group("", strip(places)),
-        group("wire", (*wire.loads(snapshot, places), *wire.faults(places), *labels)),
-        group("tunnels", (*tunnels.detours(evidence, places), *tunnels.faults(evidence, places))),
+        group("wire", (path(rounded(line), f"fault {e.tone}") for e, line in faults.values())),
+        group("tunnels", (*(line for line, _, _ in detours), *pipes[1:], *detour_labels)),
+        group("traffic", flow_labels),
+        group("wire", link_labels),
+        group("wire", wire.loads(snapshot, places)),
         group("control", session_labels),
-        group("", marks(snapshot, places, has_links="wire" in view.layers)),
+        fault_labels,
+        tunnel_faults,
+        numbers,
     )
     above = overlay(places) if overlay else None
-    is_large = isinstance(places, FabricLayout) and max(places.width, places.height) > MAX_SCALED
-    size = ""
-    if isinstance(places, FabricLayout):
-        size = " oversized" if is_large else " fabric"
+    is_large = places.width > WIDTH or places.height > HEIGHT
+    size = " fabric" * isinstance(places, FabricLayout) + " oversized" * is_large
     return element(
         "svg",
         *layers,
@@ -89,13 +103,19 @@ def draw(
     )
 
 
+def _control(evidence: Evidence, places: Layout) -> tuple[Drawn, Drawn]:
+    if isinstance(places, FabricLayout):
+        return fabric_sessions(evidence, places)
+    return control(evidence, places)
+
+
 def _labels(drawn: Iterable[Element | str]) -> Iterator[Element]:
     """Yield copies of the labels that lie on wires and tunnels."""
     for each in drawn:
         if isinstance(each, str):
             continue
         styles = each.attributes.get("class", "").split()
-        if "pill" in styles or "halo" in styles:
+        if not {"pill", "mark", "broken"}.isdisjoint(styles):
             yield each
         elif "segment" in styles:
             yield element("g", each.children[-1], class_="wire-label")

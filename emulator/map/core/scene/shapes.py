@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
-from podwire.emulator.map.core.scene.geometry import Box, fit, width_of
+from podwire.emulator.map.core.scene.geometry import Box, fit
 
 if TYPE_CHECKING:
     from podwire.emulator.map.core.scene.geometry import Point
@@ -43,21 +44,26 @@ def glyph(tone: str, x: float, y: float) -> Element:
     return path(f"M{x:.1f} {y:.1f}{_GLYPHS[tone]}", f"glyph {tone}")
 
 
-def pill(content: str, center: Point, style: str, width: float = 700) -> Element:
+def pill(content: str, box: Box, style: str) -> Element:
     """Return a label that covers the line on which it lies."""
-    x, y = center
-    wide = min(width, width_of(content) + 16)
-    label = text(content, x, y, "middle", wide - 15)
-    return element(
-        "g", rect(Box(x - wide / 2, y - 10, wide, 20), "", 10), label, class_=f"pill {style}"
-    )
+    label = text(content, box.cx, box.cy, "middle", box.w - 15)
+    return element("g", rect(box, "", 10), label, class_=f"pill {style}")
+
+
+def arrowhead(before: Point, tip: Point) -> Element:
+    """Return the head of an arrow whose last part runs from ``before`` to ``tip``."""
+    length = math.dist(before, tip) or 1
+    dx, dy = (tip[0] - before[0]) / length, (tip[1] - before[1]) / length
+    x, y = tip[0] + dx * 2, tip[1] + dy * 2
+    back = f"l{-10 * dx - 6 * dy:.1f} {-10 * dy + 6 * dx:.1f}l{12 * dy:.1f} {-12 * dx:.1f}"
+    return path(f"M{x:.1f} {y:.1f}{back}z", "head")
 
 
 def break_mark(center: Point, tone: str = "bad") -> Element:
     """Return the mark of a connection that is broken or impaired."""
     x, y = center
     disc = element("circle", cx=x, cy=y, r=8.5, class_=f"break {tone}")
-    return element("g", disc, glyph(tone, x, y))
+    return element("g", disc, glyph(tone, x, y), class_="broken")
 
 
 def selectable(key: str, label: str, style: str, *children: Element | None, **data: str) -> Element:

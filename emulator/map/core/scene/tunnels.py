@@ -10,7 +10,8 @@ from podwire.emulator.map.core.scene.arrangement import TUNNEL_SPINE
 from podwire.emulator.map.core.scene.control import sessions_of
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import arc, rounded
-from podwire.emulator.map.core.scene.shapes import break_mark, path, pill
+from podwire.emulator.map.core.scene.shapes import arrowhead, path, rect
+from podwire.emulator.map.core.scene.space import spots_on
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.map.core.scene.geometry import Point
 
 MAX_DETOURS: Final = 3
 _ENTRIES: Final = {
@@ -41,8 +43,8 @@ def tunnel_kind(evidence: Evidence) -> str:
     return kind if kind in _NAMES else "userspace"
 
 
-def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
-    """Yield one pipe that all nodes share, or for a mesh of few routers one for each connection."""
+def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element | None]:
+    """Yield one pipe that all nodes share, or one for each connection of a mesh, and its label."""
     labels: dict[str, None] = {}
     cards: set[str] = set()
     routers = {each.name for each in evidence.topology.of_kind("router")}
@@ -72,12 +74,12 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
         style = "pipe direct"
     yield element("g", path(data, "wall"), path(data, "bore"), class_=style)
     label = "  +  ".join(sorted(labels))
-    y = last.tunnel + (4 if is_mesh and layout.is_detailed else 0)
-    yield pill(label, (layout.width / 2, y), "tunnel")
+    line = [(layout.width * 0.2, last.tunnel), (layout.width * 0.8, last.tunnel)]
+    yield layout.space.pill(label, spots_on(line)[:5], "tunnel", 160)
 
 
 def _between_racks(layout: FabricLayout) -> str:
-    y, racks = layout.lanes[0].tunnel, [box for _, box in layout.racks]
+    y, racks = layout.lanes[0].tunnel, [box for style, _, box in layout.outlines if style == "area"]
     drops = "".join(f"M{each.x + 20:.1f} {each.bottom:.1f}V{y:.1f}" for each in racks)
     return f"{drops}H{racks[0].x + 20:.1f}H{layout.width / 2:.1f}"
 
@@ -107,15 +109,16 @@ def _connections(evidence: Evidence, layout: Layout) -> str:
         for name, each in sessions_of(evidence)
         if each["protocol"] == "mesh" and each["up"]
     }
-    cards, data = layout.lanes[0].row.keys, ""
+    lanes = layout.lanes[0]
+    cards, data = lanes.row.keys, ""
     for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
         if frozenset((one, other)) in pairs:
-            depth = 20 + 72 * (second - first) / (len(cards) - 1)
-            data += arc(layout.port(one, "tunnel"), layout.port(other, "tunnel"), depth)[0]
+            depth = 20 + (lanes.tunnel - lanes.bottom - 20) * (second - first) / (len(cards) - 1)
+            data += arc(layout.port(one, "tunnel"), layout.port(other, "tunnel"), depth)
     return data
 
 
-def faults(evidence: Evidence, layout: Layout) -> Iterator[Element]:
+def faults(evidence: Evidence, layout: Layout) -> Iterator[Element | None]:
     """Mark the nodes whose end of the pod network does not work."""
     found = {
         layout.card(name): why for name, node in evidence.nodes.items() if (why := _fault(node))
@@ -123,10 +126,8 @@ def faults(evidence: Evidence, layout: Layout) -> Iterator[Element]:
     for card, why in found.items():
         if card:
             x, y = layout.port(card, "tunnel")
-            if layout.is_detailed:
-                yield pill(f"✕ {why}", (x, y + 17), "bad", layout.boxes[card].w)
-            else:
-                yield break_mark((x, y + 9))
+            label = layout.is_detailed and layout.space.pill(f"✕ {why}", [(x, y + 17)], "bad")
+            yield label or layout.space.break_mark((x, y + 9))
 
 
 def _fault(node: NodeState) -> str:
@@ -143,15 +144,29 @@ def _fault(node: NodeState) -> str:
     return ""
 
 
-def detours(evidence: Evidence, layout: Layout) -> Iterator[Element]:
-    """Yield the paths of packets that another node forwards."""
+def detours(evidence: Evidence, layout: Layout) -> list[tuple[Element, str, list[Point]]]:
+    """Lay the paths through relays; return each with its label and the spots for that."""
     found: set[tuple[str, str, str]] = set()
     for name, node in evidence.nodes.items():
         found |= {(min(name, peer), via, max(name, peer)) for peer, via in node["detours"].items()}
+    drawn = []
     for names in sorted(found)[:MAX_DETOURS]:
-        cards = [layout.card(each) for each in names]
+        start, via, end = cards = [layout.card(each) for each in names]
         if all(cards) and len(set(cards)) == len(cards):
-            start, via, end = (layout.port(each, "tunnel") for each in cards)
-            depth = 56 if layout.is_detailed else 14
-            yield path(arc(start, via, depth)[0] + arc(via, end, depth)[0], "detour")
-            yield pill(f"detour via {names[1]}", (via[0], via[1] + 20), "tunnel", 200)
+            legs = [leg for each in (start, end) if (leg := layout.connect(via, each))]
+            # The outline of the relay joins the two legs.
+            parts = [rect(layout.boxes[via], "relay", 9)]
+            for leg in legs:
+                parts += (
+                    path(rounded(leg), "casing"),
+                    path(rounded(leg), "leg"),
+                    arrowhead(*leg[-2:]),
+                )
+            relay = layout.boxes[via]
+            spots = [(relay.cx, relay.y - 12), (relay.cx, relay.bottom + 12)]
+            title = element("title", f"{names[0]} and {names[2]} communicate through {names[1]}")
+            if legs:
+                drawn.append(
+                    (element("g", title, *parts, class_="detour"), f"detour via {names[1]}", spots)
+                )
+    return drawn

@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.map.core.scene import rows
 from podwire.emulator.map.core.scene.arrangement import RIGHT, WIRE_SPINE
-from podwire.emulator.map.core.scene.geometry import Box, arc, rounded, width_of
-from podwire.emulator.map.core.scene.inventory import DOWN
+from podwire.emulator.map.core.scene.geometry import rounded, width_of
+from podwire.emulator.map.core.scene.inventory import DOWN, views_of
 from podwire.emulator.map.core.scene.shapes import (
-    break_mark,
     path,
-    pill,
     rect,
     selectable,
     text,
 )
+from podwire.emulator.map.core.scene.space import spots_on
 from podwire.emulator.map.core.scene.traffic import byte_rate
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.scene.arrangement import Layout
@@ -35,13 +34,10 @@ BUSY: Final = 1000
 
 
 def areas(layout: Layout) -> Iterator[Element]:
-    """Yield the backgrounds of zones and subnets."""
-    for lanes in layout.lanes:
-        for area, cards in rows.runs(lanes.row.keys, layout.areas):
-            first, last = layout.boxes[cards[0]], layout.boxes[cards[-1]]
-            box = Box(first.x - 4, first.y - 21, last.right - first.x + 8, first.h + 25)
-            yield rect(box, "area", 10)
-            yield text(area, box.x + 8, box.y + 10, "faint", box.w - 12)
+    """Yield the backgrounds of zones, racks and subnets."""
+    for style, caption, box in layout.outlines:
+        yield rect(box, style, 10)
+        yield text(caption, box.x + 7, box.y + 11, "faint strong", box.w - 10)
 
 
 def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
@@ -69,63 +65,63 @@ def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     for first in topology.segments[:1]:
         name = key("segment", first.name)
         box = layout.boxes[name]
-        label = f"Ethernet · {', '.join(map(str, first.prefixes))}"
+        views = views_of(snapshot.evidence)
+        prefixes = (str(each) for view in views for each in view.topology.segments[0].prefixes)
+        label = f"Ethernet · {', '.join(dict.fromkeys(prefixes))}"
         if topology.is_routed:
             label = f"Management network · {first.prefixes[0]} · connected to every machine"
         for link in topology.links:
             label += f" · {link.delay_s * 1000:g} ms between zones"
-        caption = text(label, box.cx, box.cy, "middle strong", box.w - 20)
+        caption = text(label, box.cx, box.cy, "middle strong", box.w - 232)
         yield selectable(name, label, "segment", rect(box, "body", 10), caption)
 
 
-def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
+def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element | None]:
     """Yield the rates of the NICs, where there is room for them."""
     if not layout.is_detailed:
         return
     for load in snapshot.loads:
         card = layout.card(load.machine)
         if card in layout.lanes[0].row.keys and (load.bytes_per_s >= BUSY or load.drops_per_s):
-            x, y = layout.port(card, "nic")[0] - 7, layout.lanes[0].wire - 20
+            x, y = layout.port(card, "nic")[0], layout.lanes[0].wire - 22
             if snapshot.evidence.topology.is_routed:
-                x, y = x - 8, layout.lanes[0].bottom + 18
+                y = layout.lanes[0].bottom + 12
             drops = f" · {load.drops_per_s:.3g} drops/s" if load.drops_per_s else ""
-            style = f"end halo {'bad' if drops else 'faint'}"
-            yield text(byte_rate(load.bytes_per_s) + drops, x, y, style, layout.boxes[card].w)
+            label = byte_rate(load.bytes_per_s) + drops
+            spot = x - width_of(label) / 2 - 12, y
+            yield layout.space.pill(label, [spot], "plain bad" if drops else "plain")
 
 
-def fault_lines(layout: Layout) -> dict[str, tuple[LinkFault, str, Point]]:
-    """Return the faults between two cards, by the link's key, with their paths and middles."""
+def fault_lines(layout: Layout) -> dict[str, tuple[LinkFault, list[Point]]]:
+    """Lay a line for each fault between two cards; return it with its corners, by its key."""
     found = {}
     for fault in layout.distant_faults:
         names = sorted(fault.near | fault.far)
-        ends = [layout.card(each) for each in names]
-        if len(names) == 2 and ends[0] != ends[1]:
-            start, end = (layout.port(each, "nic") for each in ends)
-            depth = 72 if layout.is_detailed else 16
-            if ends[0] in layout.servers or ends[1] in layout.servers:
-                depth = -16
-            found[key("link", "/".join(names))] = (fault, *arc(start, end, depth))
-    return found if len(found) <= MAX_FAULT_LINES else {}
+        if len(names) == 2 and len(ends := sorted({*map(layout.card, names)})) == 2:
+            found[key("link", "/".join(names))] = fault, ends
+    few = found.items() if len(found) <= MAX_FAULT_LINES else ()
+    sides = "b" if layout.is_detailed else "tb"
+    lines = {name: (fault, layout.connect(ends[0], ends[1], sides)) for name, (fault, ends) in few}
+    return {name: line for name, line in lines.items() if line[1]}
 
 
-def fault_label(fault: LinkFault, layout: Layout) -> tuple[str, float]:
-    """Return the label of a faulty link, and its width."""
-    label = "✕ cut" if fault.is_cut else fault.effect
-    if layout.is_detailed:
-        label = f"{min(fault.near)} – {min(fault.far)} {fault.effect}"
-    return label, min(300, width_of(label) + 16)
-
-
-def faults(layout: Layout) -> Iterator[Element]:
-    """Yield a line for a faulty link between two machines, and a mark on a cable for others."""
-    lines = fault_lines(layout)
-    for name, (fault, data, middle) in lines.items():
-        tone = fault.tone
-        label = f"The link between {min(fault.near)} and {min(fault.far)} {fault.effect}"
-        caption, width = fault_label(fault, layout)
-        line = path(data, f"fault {tone}")
-        yield selectable(name, label, "link", line, pill(caption, middle, tone, width))
-    drawn = {fault for fault, _, _ in lines.values()}
+def faults(
+    layout: Layout, lines: Mapping[str, tuple[LinkFault, list[Point]]]
+) -> Iterator[Element | None]:
+    """Yield the labels of the ``fault_lines``, and a mark on a cable for each other fault."""
+    for name, (fault, corners) in lines.items():
+        one, other = min(fault.near), min(fault.far)
+        short = "✕ cut" if fault.is_cut else fault.effect
+        full, label = f"{one} – {other} {fault.effect}", None
+        # A label does not hide most of its line.
+        is_long = math.dist(corners[0], corners[-1]) > 2 * width_of(full)
+        for content in (full, short) if is_long else (short,):
+            label = label or layout.space.pill(content, spots_on(corners), fault.tone, name=name)
+        title = f"The link between {one} and {other} {fault.effect}"
+        yield selectable(
+            name, title, "link", label or layout.space.break_mark(corners[0], fault.tone)
+        )
+    drawn = {fault for fault, _ in lines.values()}
     # The tone of each marked machine; later entries are worse, and replace earlier ones.
     marked: dict[str, str] = {}
     for fault in sorted(layout.distant_faults, key=lambda each: each.is_cut):
@@ -136,7 +132,7 @@ def faults(layout: Layout) -> Iterator[Element]:
             marked[name] = "bad"
     for card, tone in sorted({layout.card(name): tone for name, tone in marked.items()}.items()):
         x, y = layout.port(card, "nic")
-        yield break_mark((x, y + (-9 if card in layout.servers else 11)), tone)
+        yield layout.space.break_mark((x, y + (-9 if card in layout.servers else 11)), tone)
 
 
 def selected_link(layout: Layout, selected: str) -> Iterator[Element]:

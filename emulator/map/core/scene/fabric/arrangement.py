@@ -1,7 +1,7 @@
 """Gives the machines of a routed cluster their places.
 
 From the top: Services, a strip of pods, the racks with their nodes, each tier of routers and
-clients, and the management network.  The picture grows where they do not fit.
+clients, and the management network.  The nodes get the height that the others leave.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from __future__ import annotations
 import itertools
 import math
 import statistics
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.scene import arrangement
-from podwire.emulator.map.core.scene.arrangement import LEFT, WIDTH, Lanes
+from podwire.emulator.map.core.scene.arrangement import HEIGHT, LEFT, LOW_CARD, WIDTH, Lanes
 from podwire.emulator.map.core.scene.fabric import cables
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.fabric.tiers import (
@@ -30,18 +31,19 @@ from podwire.emulator.net.topology import MANAGEMENT
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.map.core.scene.inventory import Inventory
     from podwire.emulator.map.core.snapshot import Snapshot, View
     from podwire.emulator.net.topology import Machine
 
 # Up to this many nodes have cards with their devices; more have one line each.
 MAX_DETAILED: Final = 5
-# The lines in one column of a rack, and the clients in one tier; a group counts the rest.
-MAX_LINES: Final = 12
+# The clients in one tier; a group counts the rest, as it does the nodes that do not fit a rack.
 MAX_CLIENTS: Final = 8
 _LINE_PITCH: Final = 24
-_CARD_HEIGHT: Final = 184
-_ROUTER_HEIGHT: Final = 42
-_TIER_GAP: Final = 62
+# The least and the greatest height of the nodes' row.
+_MIN_ROOM: Final = 4 * _LINE_PITCH
+_MAX_ROOM: Final = 12 * _LINE_PITCH
+_TIER_GAP: Final = 32
 # The least widths, with the gaps, of a rack's column and of a router.
 _COLUMN: Final = 88
 _ROUTER: Final = 68
@@ -49,9 +51,27 @@ _ROUTER: Final = 68
 
 def fabric_layout(snapshot: Snapshot, view: View) -> FabricLayout:
     """Place the machines, links, pods and Services of a routed cluster."""
-    evidence, topology = snapshot.evidence, snapshot.evidence.topology
-    inventory = inventory_of(evidence, view.namespace, view.pinned | {view.selected})
+    inventory = inventory_of(snapshot, view)
+    draft = _arrange(snapshot, replace(view, opened=""), inventory, _MIN_ROOM)
+    lanes = draft.lanes[0]
+    room = lanes.bottom - lanes.top + HEIGHT - draft.height
+    found = _arrange(snapshot, view, inventory, max(_MIN_ROOM, min(_MAX_ROOM, room)))
+    hosts = tiers_of(found.topology)[0]
+    arrangement.place_workloads(found, snapshot, view, hosts)
+    for machine in hosts:
+        parts, nics = found.parts.get(key("machine", machine.name)), machine.interfaces
+        if parts and nics[1:]:
+            parts["nic"] = f"{nics[0].name}–{len(nics) - 1}", parts["nic"][1]
+    return found
+
+
+def _arrange(snapshot: Snapshot, view: View, inventory: Inventory, room: float) -> FabricLayout:
+    """Place the machines and links; ``room`` is the height for the nodes."""
+    topology = snapshot.evidence.topology
     hosts, *tiers = tiers_of(topology)
+    if tiers[1:] and all(each.kind != "router" for each in tiers[-1]):
+        # The last clients stand beside their routers.
+        tiers[-2:] = [tiers[-2] + tiers[-1]]
     found = FabricLayout(inventory, topology=topology, has_devices=len(hosts) <= MAX_DETAILED)
     notable = arrangement.notable(snapshot, view, inventory)
     rows = []
@@ -62,28 +82,27 @@ def fabric_layout(snapshot: Snapshot, view: View) -> FabricLayout:
     blocks = blocks_of(hosts, topology)
     columns = 0 if found.has_devices else len(blocks) * _COLUMN
     found.width = max(WIDTH, 2 * LEFT + max([columns, *(len(each) * _ROUTER for each in rows)]))
-    found.heading = 40 if any(each.zone for each in hosts) else 20
-    top = 130 + found.heading
+    top = found.services_end + (110 if any(each.zone for each in hosts) else 90)
     if found.has_devices:
-        keys = _place_cards(found, blocks, top)
+        keys = _place_cards(found, blocks, top, room)
     else:
-        keys = _place_lines(found, blocks, top, notable, view.opened)
+        keys = _place_lines(
+            found, blocks, Box(LEFT, top, found.width - 2 * LEFT, room), notable, view.opened
+        )
     bottom = max((found.boxes[each].bottom for each in keys), default=top)
-    tunnel = bottom + (42 if found.has_devices else 22)
-    found.lanes = [Lanes(Row(keys, len(keys)), top, bottom, bottom + 20, tunnel, 0)]
-    y = cables.place_bars(found, tunnel + 34) + 26
-    for row, below in itertools.zip_longest(rows, rows[1:]):
+    found.lanes = [Lanes(Row(keys, len(keys)), top, bottom, bottom + 10, bottom + 20, 0)]
+    y = cables.place_bars(found, bottom + 38) + 16
+    for row in rows:
         _place_tier(found, row, y)
-        is_one_link = below is not None and len(row) == len(below) == 1
-        y += _ROUTER_HEIGHT + (_TIER_GAP * 0.6 if is_one_link else _TIER_GAP)
-    _place_management(found, y - 8 if rows else y + 30)
+        y += LOW_CARD + _TIER_GAP
+    y += 4 if rows else 30
+    found.lanes, found.height = [found.lanes[0]._replace(wire=y)], math.floor(y + 46)
+    found.servers = [
+        key("machine", e.name) for k in ("server", "gateway") for e in topology.of_kind(k)
+    ]
+    arrangement.place_servers(found, MANAGEMENT)
     cables.place_cables(found)
     _outline_zones(found)
-    arrangement.place_workloads(found, snapshot, view, hosts)
-    for machine in hosts:
-        parts, nics = found.parts.get(key("machine", machine.name)), machine.interfaces
-        if parts and nics[1:]:
-            parts["nic"] = f"{nics[0].name}–{len(nics) - 1}", parts["nic"][1]
     return found
 
 
@@ -106,39 +125,42 @@ def _outline_rack(found: FabricLayout, block: Sequence[Machine], box: Box, margi
     caption = block[0].rack
     if not caption and len({each.nic.segment for each in block}) == 1:
         caption = str(block[0].nic.addresses[0].subnet)
-    found.racks.append((caption, Box(box.x - margin, box.y - 22, box.w + 2 * margin, box.h + 28)))
+    outline = Box(box.x - margin, box.y - 22, box.w + 2 * margin, box.h + 28)
+    found.outlines.append(("area", caption, outline))
 
 
-def _place_cards(found: FabricLayout, blocks: Sequence[Sequence[Machine]], top: float) -> list[str]:
+def _place_cards(
+    found: FabricLayout, blocks: Sequence[Sequence[Machine]], top: float, height: float
+) -> list[str]:
     count = sum(map(len, blocks))
-    gaps = 12 * (count - len(blocks)) + 36 * (len(blocks) - 1)
+    gaps = 22 * (count - len(blocks)) + 36 * (len(blocks) - 1)
     width = min(280, (found.width - 2 * LEFT - gaps) / max(1, count))
-    widths = [len(each) * (width + 12) - 12 for each in blocks]
+    widths = [len(each) * (width + 22) - 22 for each in blocks]
     edges, keys = spread(widths, LEFT, found.width - LEFT, 140), []
     for block, left, wide in zip(blocks, edges, widths, strict=True):
         for index, machine in enumerate(block):
             keys.append(key("machine", machine.name))
-            found.boxes[keys[-1]] = Box(left + index * (width + 12), top, width, _CARD_HEIGHT)
-        _outline_rack(found, block, Box(left, top, wide, _CARD_HEIGHT), 6)
+            found.boxes[keys[-1]] = Box(left + index * (width + 22), top, width, height)
+        _outline_rack(found, block, Box(left, top, wide, height), 6)
     return keys
 
 
 def _place_lines(
     found: FabricLayout,
     blocks: Sequence[Sequence[Machine]],
-    top: float,
+    area: Box,
     notable: Sequence[str],
     opened: str,
 ) -> list[str]:
-    share = (found.width - 2 * LEFT) / len(blocks)
-    most = max(1, int(share // 130))
-    cards = [_cards(found, each, most * MAX_LINES, notable, opened) for each in blocks]
-    counts = [min(most, math.ceil(len(each) / MAX_LINES)) for each in cards]
+    share, top, deepest = area.w / len(blocks), area.y, int((area.h + 3) // _LINE_PITCH)
+    most = max(1, int(share // 108))
+    cards = [_cards(found, each, most * deepest, notable, opened) for each in blocks]
+    counts = [min(most, math.ceil(len(each) / deepest)) for each in cards]
     lines = [math.ceil(len(each) / count) for each, count in zip(cards, counts, strict=True)]
     for index, (block, keys, count) in enumerate(zip(blocks, cards, counts, strict=True)):
-        wide = min(share - (6 if share < 130 else 24), count * 270)
+        wide = min(share - (6 if share < 130 * count else 24), count * 270)
         left, column = LEFT + (index + 0.5) * share - wide / 2, wide / count
-        margin = 2 if share < 130 else 7
+        margin = 2 if column < 110 else 7
         rails = 4 + 4 * min(3, max(len(each.interfaces) for each in block))
         for place, card in enumerate(keys):
             across, down = divmod(place, lines[index])
@@ -159,30 +181,19 @@ def _place_tier(found: FabricLayout, row: Sequence[str], y: float) -> None:
         above = [(each.bar[0][0] + each.bar[1][0]) / 2 for each in bars if each and each.bar]
         boxes = (found.find(key("machine", each.name)) for each in neighbors(machine, topology))
         above = above or [box.cx for box in boxes if box]
-        return round(statistics.fmean(above)) if above else found.width - LEFT
+        return round(statistics.fmean(above)) if above else found.width / 2 + 1
 
     wanted = {card: middle(card) for card in row}
     ordered = sorted(row, key=wanted.__getitem__)
     routers = {key("machine", each.name) for each in topology.of_kind("router")}
     is_spread = bool(found.tiers) and routers.issuperset(row)
-    pitch = min(room / len(row), 240 if is_spread else 150)
-    width = min(132, pitch - 6)
+    pitch = min(room / len(row), 240 if is_spread else 200)
+    width = min(176, pitch - 6)
     edge = LEFT + pitch / 2
     places = centers([wanted[each] for each in ordered], pitch, edge, found.width - edge)
     for card, x in zip(ordered, places, strict=True):
-        found.boxes[card] = Box(x - width / 2, y, width, _ROUTER_HEIGHT)
+        found.boxes[card] = Box(x - width / 2, y, width, LOW_CARD)
     found.tiers.append(ordered)
-
-
-def _place_management(found: FabricLayout, y: float) -> None:
-    below = [*found.topology.of_kind("server"), *found.topology.of_kind("gateway")]
-    found.servers = [key("machine", each.name) for each in below]
-    found.lanes = [found.lanes[0]._replace(wire=y)]
-    found.boxes[key("segment", MANAGEMENT)] = Box(4, y - 10, found.width - 8, 20)
-    edges = spread([164] * len(below), LEFT, found.width - LEFT, 70)
-    for name, x in zip(found.servers, edges, strict=True):
-        found.boxes[name] = Box(x, y + 24, 164, 46)
-    found.height = round(y + 78)
 
 
 def _outline_zones(found: FabricLayout) -> None:
@@ -190,14 +201,18 @@ def _outline_zones(found: FabricLayout) -> None:
     zones = {found.card(each.name): each.zone for each in found.topology.machines}
     for zone in dict.fromkeys(filter(None, zones.values())):
         own = [found.boxes[card] for card, each in zones.items() if each == zone]
-        own += [rack for _, rack in found.racks if any(map(rack.overlaps, own))]
+        own += [
+            rack
+            for style, _, rack in found.outlines
+            if style == "area" and any(map(rack.overlaps, own))
+        ]
         inner = bounds(own)
         margin = 8 if found.has_devices else 2
         box = Box(inner.x - margin, inner.y - 20, inner.w + 2 * margin, inner.h + 28)
         if not any(box.overlaps(found.boxes[card]) for card, each in zones.items() if each != zone):
-            found.zones.append((zone, box))
+            found.outlines.insert(0, ("zone", zone, box))
             continue
         # An outline would enclose other machines, so the zone's racks name it instead.
-        for index, (caption, rack) in enumerate(found.racks):
+        for index, (style, caption, rack) in enumerate(found.outlines):
             if rack in own:
-                found.racks[index] = f"{caption} · {zone}", rack
+                found.outlines[index] = style, f"{caption} · {zone}", rack

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.scene.geometry import Point
     from podwire.emulator.net.topology import Segment
 
-_BAR_PITCH: Final = 22
+_BAR_PITCH: Final = 14
 # Links within a tier pass below it, at this many different depths.
 _DEPTHS: Final = 3
 
@@ -134,10 +134,10 @@ def _below(segment: Segment, ports: dict[str, Point], depths: Iterator[int]) -> 
     points: Sequence[Point] = sorted(ports.values())
     left, right = points[0][0], points[-1][0]
     if len(ports) != 2:
-        return Wiring(name, segment, {}, ((left - 12, top + 34), (right + 12, top + 34)))
+        return Wiring(name, segment, {}, ((left - 12, top + 17), (right + 12, top + 17)))
     if points[0][1] != points[1][1]:
         middle = (left + right) / 2, (points[0][1] + points[1][1]) / 2
         return Wiring(name, segment, {card: [port, middle] for card, port in ports.items()})
-    y = top + 18 + 14 * next(depths)
+    y = top + 12 + 6 * next(depths)
     cables = {card: [port, (port[0], y), ((left + right) / 2, y)] for card, port in ports.items()}
     return Wiring(name, segment, cables)

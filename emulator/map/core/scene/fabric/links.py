@@ -1,4 +1,4 @@
-"""Draws racks and zones, and the links of a routed cluster with their load and faults."""
+"""Draws the links of a routed cluster with their load and faults."""
 
 from __future__ import annotations
 
@@ -6,16 +6,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.link_facts import nic_state, properties
-from podwire.emulator.map.core.scene.geometry import Box, along, rounded, width_of
-from podwire.emulator.map.core.scene.inventory import DOWN
+from podwire.emulator.map.core.scene.fabric.places import FabricLayout
+from podwire.emulator.map.core.scene.geometry import along, rounded, width_of
+from podwire.emulator.map.core.scene.inventory import DOWN, TONES
 from podwire.emulator.map.core.scene.shapes import (
-    break_mark,
     path,
-    pill,
-    rect,
     selectable,
-    text,
 )
+from podwire.emulator.map.core.scene.space import spots_on
 from podwire.emulator.map.core.scene.traffic import byte_rate
 from podwire.emulator.map.core.scene.wire import BUSY
 
@@ -23,8 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from podwire.emulator.map.core.element import Element
-    from podwire.emulator.map.core.scene.fabric.places import FabricLayout, Wiring
+    from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.map.core.scene.fabric.places import Wiring
     from podwire.emulator.map.core.scene.geometry import Point
+    from podwire.emulator.map.core.scene.space import Drawn, Space
     from podwire.emulator.map.core.snapshot import Snapshot
 
 # Further labels on links are left out; each link's tooltip and details have the same facts.
@@ -38,14 +38,6 @@ class _Condition(NamedTuple):
     word: str
     # Whether it only follows from a fault at the other end.
     is_consequence: bool = False
-
-
-def areas(layout: FabricLayout) -> Iterator[Element]:
-    """Yield the backgrounds of zones and racks."""
-    for style, outlines in (("zone", layout.zones), ("area", layout.racks)):
-        for caption, box in outlines:
-            yield rect(box, style, 10)
-            yield text(caption, box.x + 7, box.y + 11, "faint strong", box.w - 10)
 
 
 def _conditions(snapshot: Snapshot, layout: FabricLayout, wiring: Wiring) -> dict[str, _Condition]:
@@ -78,12 +70,14 @@ def _worst(conditions: Mapping[str, _Condition]) -> _Condition:
     return ranked[0] if ranked else _Condition("", "")
 
 
-def links(snapshot: Snapshot, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
+def links(snapshot: Snapshot, layout: Layout) -> tuple[Drawn, Drawn]:
     """Return the lines of the segments, and the labels and marks that lie on top."""
+    if not isinstance(layout, FabricLayout):
+        return [], []
     rates = {(each.machine, each.interface): each.bytes_per_s for each in snapshot.nic_loads}
-    lines: list[Element] = []
-    marks: list[Element] = []
-    wanted: list[tuple[str, str, list[Point]]] = []
+    lines: Drawn = []
+    marks: Drawn = []
+    wanted: list[tuple[str, str, str, list[Point]]] = []
     for name, wiring in layout.wirings.items():
         ports, conditions = layout.topology.ports[name], _conditions(snapshot, layout, wiring)
         loads = {
@@ -102,28 +96,32 @@ def links(snapshot: Snapshot, layout: FabricLayout) -> tuple[list[Element], list
             data = rounded(corners)
             shapes = [path(data, "reach"), path(data, f"cable {style}".strip())]
             if condition.word:
-                wanted.append((condition.word, condition.style, corners))
+                wanted.append((wiring.key, condition.word, condition.style, spots_on(corners)))
             elif facts:
-                wanted.append((" · ".join(facts), "", corners))
+                wanted.append((wiring.key, " · ".join(facts), "fact", spots_on(corners)))
         else:
             label = ", ".join((f"Segment {name}", subnet, *facts))
             shapes = [*_bar(wiring, wiring.bar, conditions, loads)]
             (left, y), (right, _) = wiring.bar
             caption = " · ".join((subnet, *facts))
             if facts or width_of(caption) < right - left - 10:
-                marks.append(text(caption, left, y - 10, "faint halo", max(80, right - left)))
-            marks += _cable_marks(wiring, conditions)
+                half = width_of(caption) / 2 + 8
+                spots = [(left + half, y), (right - half, y + 14)]
+                wanted.append((wiring.key, caption, "fact", spots))
+            marks += _cable_marks(wiring, conditions, layout.space)
         state = _worst(conditions).style or "up"
         lines.append(selectable(wiring.key, label, "link", *shapes, data_state=state))
-    return lines, [*marks, *_labels(wanted, layout)]
+    return lines, [*marks, *_labels(wanted, layout.space)]
 
 
-def _cable_marks(wiring: Wiring, conditions: Mapping[str, _Condition]) -> Iterator[Element]:
+def _cable_marks(
+    wiring: Wiring, conditions: Mapping[str, _Condition], space: Space
+) -> Iterator[Element]:
     for card, (style, word, _) in conditions.items():
         if word:
             cable = wiring.cables[card]
             spot = cable[1] if cable[2:] else along(cable, 0.5)
-            yield element("g", element("title", word), break_mark(spot, style))
+            yield element("g", element("title", word), space.break_mark(spot, style))
 
 
 def _bar(
@@ -149,20 +147,11 @@ def _bar(
         yield element("circle", cx=x, cy=y, r=4.5, class_="joint")
 
 
-def _labels(wanted: list[tuple[str, str, list[Point]]], layout: FabricLayout) -> Iterator[Element]:
+def _labels(
+    wanted: list[tuple[str, str, str, list[Point]]], space: Space
+) -> Iterator[Element | None]:
     """Label the links as far as there is room, faults first; a fault at least gets a mark."""
-    taken: list[Box] = []
-    cards = [layout.boxes[each] for each in layout.cards]
-    for label, tone, corners in sorted(wanted, key=lambda each: not each[1]):
-        wide = min(300, width_of(label) + 16)
-        shares = (0.5, 0.3, 0.7) if len(taken) < MAX_LABELS else ()
-        for share in shares:
-            x, y = along(corners, share)
-            box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
-            if not any(box.overlaps(each) for each in (*taken, *cards)):
-                taken.append(box)
-                yield pill(label, (box.cx, y), tone or "fact", wide)
-                break
-        else:
-            if tone:
-                yield break_mark(along(corners, 0.5), tone)
+    ranked = sorted(wanted, key=lambda each: each[2] not in TONES)
+    for rank, (name, content, style, spots) in enumerate(ranked):
+        label = space.pill(content, spots, style, name=name) if rank < MAX_LABELS else None
+        yield label or (space.break_mark(spots[0], style) if style in TONES else None)

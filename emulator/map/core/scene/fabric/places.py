@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import itertools
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.map.core.scene.arrangement import WIRE_SPINE, Layout
+from podwire.emulator.map.core.scene.arrangement import Layout
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from podwire.emulator.map.core.scene.geometry import Box, Point
     from podwire.emulator.map.core.scene.inventory import LinkFault
     from podwire.emulator.net.topology import Segment
-
-# The distance between a rack's nodes and the arrows of their traffic.
-_GUTTER: Final = 4
 
 
 class Wiring(NamedTuple):
@@ -50,9 +47,6 @@ class FabricLayout(Layout):
     topology: Topology = field(default_factory=Topology)
     has_devices: bool = False
     tiers: list[list[str]] = field(default_factory=list)
-    # The caption and the outline of each rack and zone.
-    racks: list[tuple[str, Box]] = field(default_factory=list)
-    zones: list[tuple[str, Box]] = field(default_factory=list)
     # By the name of the segment.
     wirings: dict[str, Wiring] = field(default_factory=dict)
 
@@ -69,7 +63,12 @@ class FabricLayout(Layout):
         return [each for each in self.inventory.link_faults if not self._is_between_neighbors(each)]
 
     def _is_between_neighbors(self, fault: LinkFault) -> bool:
-        return all(self.shared(*pair) for pair in itertools.product(fault.near, fault.far))
+        routers = {each.name for each in self.topology.of_kind("router")}
+        # A fault between two nodes of a shared segment is not that of a cable.
+        return all(
+            (wiring := self.shared(*pair)) and (routers & {*pair} or len(wiring.cables) == 2)
+            for pair in itertools.product(fault.near, fault.far)
+        )
 
     def shared(self, one: str, other: str, device: str = "") -> Wiring | None:
         """Return a segment that joins two machines; that of ``other``'s ``device`` if it does."""
@@ -89,47 +88,23 @@ class FabricLayout(Layout):
 
     def port(self, card: str, role: str) -> Point:
         box = self.boxes[card]
-        if card in self.servers or (self.has_devices and card in self.lanes[0].row.keys):
-            return super().port(card, role)
-        if card in self.lanes[0].row.keys:
+        if not self.has_devices and card in self.lanes[0].row.keys:
             # Marks hang below a port, so these are above the middle of a node's line.
-            return box.right - {"nic": 0, "tunnel": 14, "daemon": 28}[role], box.cy - 10
-        return box.x + box.w * {"daemon": 0.15, "tunnel": 0.5, "nic": 0.85}[role], box.bottom - 6
+            return box.x - 4 if role == "daemon" else box.right + 4, box.cy - 10
+        return super().port(card, role)
 
     def wire(
         self, source: str, target: str, *, tunnel: bool = False, device: str = ""
     ) -> list[Point]:
-        """Return the corners of the link between two neighbors, or of the management network."""
+        """Return the corners of the link between two neighbors, or of a line between others."""
         one, other = self.card(source), self.card(target)
         if not one or not other or one == other:
             return []
         if wiring := self.shared(source, target, device):
             return wiring.between(one, other)
-        if one in self.servers or other in self.servers:
-            return [*self._to_management(one), *reversed(self._to_management(other))]
-        return [self.port(one, "nic"), self.port(other, "nic")]
+        return self.connect(one, other)
 
-    def _to_management(self, card: str) -> list[Point]:
-        box, bar = self.boxes[card], self.lanes[0].wire
-        if card in self.servers:
-            return [(box.cx, box.y), (box.cx, bar)]
-        y = box.bottom + 2
-        return [(box.cx, box.bottom), (box.cx, y), (WIRE_SPINE, y), (WIRE_SPINE, bar)]
-
-    def climb(self, name: str, *, is_source: bool) -> list[Point]:
-        box, lanes = self.boxes[name], self.lanes[0]
-        top = lanes.top - self.heading
-        if box.y < lanes.top or name in self.inside:
-            return []
-        if box.y == lanes.top:
-            if box.w < 130:
-                x = box.right - (12 if is_source else 26)
-            else:
-                x = box.cx + (28 if is_source else 0)
-            return [(x, box.y), (x, top)]
-        if box.y < lanes.bottom:
-            return [(box.x, box.cy), (box.x - _GUTTER, box.cy), (box.x - _GUTTER, top)]
-        # The traffic of clients and servers passes beside the routers.
-        edge, y = (box.y, box.y - 8) if name in self.servers else (box.bottom, box.bottom + 9)
-        x, side = box.right - 20, self.width - (8 if is_source else 14)
-        return [(x, edge), (x, y), (side, y), (side, top)]
+    def fixed_lines(self) -> Iterator[list[Point]]:
+        for each in self.wirings.values():
+            yield from each.cables.values()
+            yield [*(each.bar or ())]

@@ -6,16 +6,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.scene import control
-from podwire.emulator.map.core.scene.geometry import along, beside, rounded, spread, width_of
-from podwire.emulator.map.core.scene.shapes import break_mark, pill
+from podwire.emulator.map.core.scene.geometry import along, beside, rounded
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Session
-    from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.scene.fabric.places import FabricLayout
+    from podwire.emulator.map.core.scene.space import Drawn
 
     # A session and the machine that reports it, by its segment and the cards at its ends.
     _OnLinks = dict[tuple[str, str, str], tuple[str, Session]]
@@ -23,7 +20,7 @@ if TYPE_CHECKING:
 _OFFSET: Final = -5
 
 
-def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
+def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[Drawn, Drawn]:
     """Return the lines of the control plane, and the labels and marks that lie on top."""
     known = control.sessions_of(evidence)
     routers = {each.name for each in layout.topology.of_kind("router")}
@@ -48,12 +45,15 @@ def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[list[Element], l
         lines += control.pairs(direct, layout)
         others = [pair for pair in others if not (pair in direct and _joins_hosts(*pair, layout))]
     summaries = [control.summary(each, known, evidence) for each in protocols]
-    return lines, [*marks, *_labels(summaries, layout), *control.broken(others, layout)]
+    marks += control.broken(others, layout)
+    corner = 0, layout.lanes[0].wire - 24
+    return lines, [*marks, *(layout.space.pill(e, [corner], "control", 900) for e in summaries)]
 
 
-def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
+def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[Drawn, Drawn]:
     """Return a line for each session, and a mark for each one that is down."""
-    lines, marks = [], []
+    lines: Drawn = []
+    marks: Drawn = []
     for (segment, *ends), (name, each) in sorted(drawn.items(), key=lambda e: not e[1][1]["up"]):
         corners = beside(layout.wirings[segment].between(*ends), _OFFSET)
         title = element("title", f"BGP between {name} and {each['peer']}: {each['state']}")
@@ -61,7 +61,7 @@ def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[list[Element],
         if not each["up"]:
             style += " down"
             is_line = not layout.has_devices and ends[0] in layout.lanes[0].row.keys
-            marks.append(break_mark(corners[0] if is_line else along(corners, 0.15)))
+            marks.append(layout.space.break_mark(corners[0] if is_line else along(corners, 0.15)))
         lines.append(element("path", title, d=rounded(corners, 5), class_=style))
     return lines, marks
 
@@ -69,12 +69,3 @@ def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[list[Element],
 def _joins_hosts(name: str, session: Session, layout: FabricLayout) -> bool:
     hosts = layout.lanes[0].row.keys
     return layout.card(name) in hosts and layout.card(session["peer"]) in hosts
-
-
-def _labels(summaries: list[str], layout: FabricLayout) -> Iterator[Element]:
-    """Yield the summaries in a row at the right, above the management network."""
-    widths = [min(420, width_of(each) + 16) for each in summaries]
-    x, y = layout.width - 20 - sum(widths) - 8 * len(widths), layout.lanes[0].wire - 26
-    edges = spread(widths, x, layout.width - 20, 8)
-    for summary, left, wide in zip(summaries, edges, widths, strict=True):
-        yield pill(summary, (left + wide / 2, y), "control", 420)

@@ -1,0 +1,48 @@
+"""Failures on the map: requests that time out, the end of a fault, and add-ons' findings."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.cluster.diagnosis import pod, service, sh
+from tests.support.map_geometry import shapes_of
+from tests.support.map_scenarios import Scenario, observe
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+
+async def flow_labels(cluster: Cluster) -> set[str]:
+    labels = shapes_of(Scenario(await observe(cluster, 5)).frame()["scene"]).labels
+    return {each.name for each in labels if each.name.startswith("pill flow")}
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_a_flow_without_replies_is_red_until_they_return(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    admin = {"capabilities": {"add": ["NET_ADMIN"]}}
+    await cluster.apply(pod("w1", "node-1", "nginx", "web", securityContext=admin))
+    await cluster.apply(service("web"))
+    await cluster.wait("service/web", "served")
+    await asyncio.sleep(10)  # of virtual time, for cluster DNS to start
+    loop = "while true; do curl -s -m 0.5 -o /dev/null http://web; sleep 0.2; done"
+    await cluster.apply(pod("caller", "node-0", "curlimages/curl", command=["sh", "-c", loop]))
+    await cluster.wait("pod/caller")
+    assert {each[-3:] for each in await flow_labels(cluster)} == {"B/s"}
+
+    # The pod's replies go to a MAC address that no device has, which is no reportable drop.
+    gateway = (await sh(cluster, "w1", "ip route show default")).split()[2]
+    await sh(cluster, "w1", f"ip neigh replace {gateway} lladdr 02:00:00:00:00:99 dev eth0")
+    assert await flow_labels(cluster) == {"pill flow bad ✕ no reply"}
+    await sh(cluster, "w1", f"ip neigh del {gateway} dev eth0")
+    assert {each[-3:] for each in await flow_labels(cluster)} == {"B/s"}
+
+    # The client now fails at a Service of another namespace, which is otherwise not drawn.
+    await sh(cluster, "node-0", "iptables -I FORWARD -p udp --dport 53 -j DROP")
+    shown = shapes_of(Scenario(await observe(cluster, 12)).frame()["scene"])
+    assert any(each.name.startswith("pill flow bad") for each in shown.labels)
+    assert any("kube-system" in each.name for each in shown.cards)

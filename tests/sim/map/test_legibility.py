@@ -1,0 +1,102 @@
+"""The pictures of running clusters are legible in a window of 1280 x 720, in every state."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import replace
+
+import pytest
+
+from podwire.emulator.net.topology import Address
+from tests.support.map_geometry import problems, shapes_of
+from tests.support.map_scenarios import NETWORKS, Scenario, scenarios
+
+pytestmark = pytest.mark.slow
+SMALL = (*(f"{each}-3" for each in NETWORKS), "racks-4", "dual-3")
+states_of = functools.cache(scenarios)
+
+
+def grown(scenario: Scenario, nodes: int) -> Scenario:
+    """Add copies of two nodes between the real ones, which is cheaper than running them."""
+    evidence = scenario.snapshot.evidence.origin or scenario.snapshot.evidence
+    topology, states = evidence.topology, dict(evidence.nodes)
+    real, machines = topology.of_kind("node"), [*topology.machines]
+    for number in range(len(real), nodes):
+        model = real[number % 2]
+        addresses = (Address(e.ip + number + 9, e.length) for e in model.nic.addresses)
+        nic = replace(model.nic, addresses=tuple(addresses))
+        copy = replace(model, name=f"node-{number}", interfaces=(nic,))
+        machines.insert(machines.index(real[2]), copy)
+        states[copy.name] = {**states[model.name], "links": [], "detours": {}}
+    larger = replace(evidence, topology=replace(topology, machines=tuple(machines)), nodes=states)
+    snapshot = replace(scenario.snapshot, evidence=larger.of_version(4))
+    return scenario._replace(snapshot=snapshot)
+
+
+def words(scenario: Scenario) -> list[str]:
+    return [each.name for each in shapes_of(scenario.frame()["scene"]).texts]
+
+
+@pytest.mark.parametrize("name", SMALL)
+def test_every_state_is_legible_with_3_8_and_30_nodes(name: str) -> None:
+    for nodes in (3, 8, 30):
+        for state, small in states_of(name).items():
+            scenario = grown(small, nodes)
+            for step in (None, 2) if state == "probe" else (None,):
+                assert problems(scenario.frame(step)["scene"]) == [], (nodes, state, step)
+            # Leaving things out would also be legible.
+            shown = words(scenario)
+            assert sum(each.startswith("node-") for each in set(shown)) >= nodes
+            # The DNS pods that a client fails to reach may take the room of a replica.
+            replicas = sum(each.startswith("shop-fronte") for each in shown)
+            assert replicas == 2 or (replicas and "cut" in state), shown
+            assert any(each.startswith(("LB 1", "LB fd")) for each in shown), shown
+            if state == "traffic":
+                assert any(each.endswith("B/s") for each in shown)
+            if state == "cut":
+                assert {"✕ cut", "node-0 – node-2 is cut"} & set(shown)
+            if state == "cut-probe" and name[:-2] not in ("gossip", "weave"):
+                assert any(each.startswith("Dropped: ") for each in shown)
+
+
+@pytest.mark.parametrize("name", ["gossip-3", "weave-3"])
+@pytest.mark.parametrize("nodes", [3, 8, 30])
+def test_a_detour_joins_its_relay_with_both_ends(name: str, nodes: int) -> None:
+    found = shapes_of(grown(states_of(name)["cut"], nodes).frame()["scene"])
+
+    def touched(point: tuple[float, float]) -> str:
+        return next(each.name for each in found.cards if each.box.inset(-1).has(point))
+
+    legs = [each.points for each in found.lines if {"detour", "leg"} <= {*each.name.split()}]
+    assert [(touched(each[0]), touched(each[-1])) for each in legs] == [
+        ("machine/node-1", "machine/node-0"),
+        ("machine/node-1", "machine/node-2"),
+    ]
+    assert "detour via node-1" in [each.name for each in found.texts]
+
+
+def test_both_ip_families_are_shown_and_subnets_differ() -> None:
+    for state in ("traffic", "probe"):
+        shown = words(states_of("dual-3")[state])
+        for length in ("/24", "/64"):
+            assert len({e for e in shown if e.endswith(length) and "Ethernet" not in e}) == 3
+        (external,) = (each for each in shown if each.startswith("LB "))
+        assert (external.count("."), "::" in external) == (3, True)
+    assert "flannel-v6.1" in shown
+
+
+def test_a_long_probe_has_few_numbers_and_always_the_current_one() -> None:
+    scenario = states_of("racks-4")["probe"]
+    assert scenario.probe is not None
+    assert len(scenario.probe.legs) > 12
+    for step in range(len(scenario.probe.legs)):
+        labels = [each.name for each in shapes_of(scenario.frame(step)["scene"]).labels]
+        assert f"probe-badge current {step + 1}" in labels
+        assert sum(each.startswith("probe-badge") for each in labels) <= 10
+
+
+def test_a_selection_dims_nothing_during_a_probe() -> None:
+    states = states_of("flannel-3")
+    for state, is_dimmed in (("traffic", True), ("probe", False)):
+        scene = states[state].frame(selected="pod/default/redis-0")["scene"]
+        assert ("machine node good dim" in str(scene)) == is_dimmed
