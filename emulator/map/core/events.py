@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.diagnosis.core.finding import Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.map.core.keys import finding_key, object_key
@@ -222,6 +223,17 @@ def _findings(before: Snapshot, after: Snapshot) -> Iterator[_Change]:
         elif ident not in new:
             # A machine that does not respond hides its faults.
             is_hidden = not after.evidence.silent.keys().isdisjoint((finding.node, finding.peer))
-            lead = "No longer observable" if is_hidden else "Ended"
-            cause = originals.get(finding, finding).cause
-            yield _Change("findings", "", f"{lead}: {cause}", finding_key(finding))
+            original = originals.get(finding, finding)
+            text = (
+                f"No longer observable: {original.cause}" if is_hidden else _ended(original, after)
+            )
+            yield _Change("findings", "", text, finding_key(finding))
+
+
+def _ended(finding: Finding, after: Snapshot) -> str:
+    """Describe the end of a finding; that of a link in words that cannot be taken for its start."""
+    node, peer = after.evidence.nodes.get(finding.node), finding.peer
+    is_link = finding.kind in (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED)
+    if not is_link or not node or any(not peer or peer in e["peers"] for e in node["links"]):
+        return f"Resolved: {finding.problem}."
+    return f"The link between {finding.node} and {peer or 'the other machines'} is restored."

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.sim.map.test_live import texts, watching
 from tests.support.cluster.diagnosis import pod, service, sh
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import Scenario, observe
@@ -46,3 +47,13 @@ async def test_a_flow_without_replies_is_red_until_they_return(podwire_cluster: 
     shown = shapes_of(Scenario(await observe(cluster, 12)).frame()["scene"])
     assert any(each.name.startswith("pill flow bad") for each in shown.labels)
     assert any("kube-system" in each.name for each in shown.cards)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_the_end_of_a_partition_is_reported_as_such(podwire_cluster: Cluster) -> None:
+    async with watching(podwire_cluster) as frame:
+        async with podwire_cluster.cut("node-0", "node-1"):
+            await asyncio.sleep(2)
+        await asyncio.sleep(2)
+        assert "The link between node-0 and node-1 is restored." in texts(frame, "events")
