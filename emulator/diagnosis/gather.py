@@ -161,7 +161,7 @@ async def _objects(
     custom = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
-            addons = await _addon_resources(api, {each.group for each in custom})
+            addons = await addon_resources(api, {each.group for each in custom})
             custom = (*custom, *metallb.RESOURCES, *addons)
             lists = await asyncio.gather(
                 *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
@@ -182,7 +182,7 @@ def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:
     return networks.find(status["network"]).custom_resources() if status["network"] else ()
 
 
-async def _addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
+async def addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
     """Return the served kinds of Gateway API, and those of policies that are not enforced."""
     return [
         each

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from typing import TYPE_CHECKING, Final
 
@@ -11,6 +12,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.diagnosis.gather import (
     FIELD_SELECTORS,
     RESOURCES,
+    addon_resources,
     dns_logs,
     list_if_defined,
 )
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
 
 # The time between two checks that the API server responds, and between two attempts to reach it.
 CHECK_INTERVAL_S: Final = 0.4
+# After this many checks, it looks for kinds that an add-on has defined since.
+CHECKS_PER_DISCOVERY: Final = 10
 _log: Final = logging.getLogger("podwire.map.watch")
 # The map itself reports an API server that is unavailable.
 _log.setLevel(logging.ERROR)
@@ -62,7 +66,7 @@ class WatchedObjects:
         return self._error or ("" if self._informers else "the API server has not responded yet")
 
     async def run(self, network: str) -> None:
-        """Watch until cancelled, and start again whenever the API server fails."""
+        """Watch until cancelled; start again if the API server fails or its kinds change."""
         while True:
             try:
                 await self._watch(network)
@@ -78,21 +82,31 @@ class WatchedObjects:
         wanted["ConfigMap"] = (resource.CONFIGMAPS, "kube-system")
         wanted["Lease"] = (resource.LEASES, "kube-node-lease")
         own = networks.find(network).custom_resources() if network else ()
-        for each in (*own, *metallb.RESOURCES):
+        groups = {each.group for each in own}
+        addons = await addon_resources(api, groups)
+        for each in (*own, *metallb.RESOURCES, *addons):
             if await list_if_defined(api, each) is not None:
                 wanted[f"{each.kind}.{each.group}"] = (each, "")
         informers = {kind: self._informer(kind, *what) for kind, what in wanted.items()}
         async with asyncio.TaskGroup() as group:
-            for kind, informer in informers.items():
-                group.create_task(informer.run(), name=f"map.watch.{kind}")
+            tasks = [
+                group.create_task(e.run(), name=f"map.watch.{k}") for k, e in informers.items()
+            ]
             for informer in informers.values():
                 await informer.synced.wait()
             self._informers, self._changed, self._error = informers, set(informers), ""
-            while True:
+            self._objects = {}
+            for count in itertools.count(1):
                 self.dns_logs = await dns_logs(api, self.objects()["Pod"])
                 self.has_result.set()
                 await asyncio.sleep(CHECK_INTERVAL_S)
                 await self._check()
+                if count % CHECKS_PER_DISCOVERY == 0 and addons != await addon_resources(
+                    api, groups
+                ):
+                    break
+            for task in tasks:
+                task.cancel()
 
     async def _check(self) -> None:
         """Make one request, because a watch of a server that hangs is merely quiet."""

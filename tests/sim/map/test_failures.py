@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.sim.diagnosis.test_addons import GATEWAY_API, causes, define, put
 from tests.sim.map.test_live import texts, watching
 from tests.support.cluster.diagnosis import pod, service, sh
 from tests.support.map_geometry import shapes_of
@@ -57,3 +58,19 @@ async def test_the_end_of_a_partition_is_reported_as_such(podwire_cluster: Clust
             await asyncio.sleep(2)
         await asyncio.sleep(2)
         assert "The link between node-0 and node-1 is restored." in texts(frame, "events")
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=1)
+async def test_kinds_that_are_defined_later_have_their_findings(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    async with watching(cluster) as frame:
+        await put(cluster, await define(cluster, "cilium.io", "CiliumNetworkPolicy"), "deny")
+        gateways = await define(cluster, GATEWAY_API, "Gateway")
+        await put(cluster, gateways, "edge", spec={"gatewayClassName": "none"})
+        for count in (2, 1):
+            await asyncio.sleep(8)  # of virtual time
+            expected = await causes(cluster)
+            assert len(expected) == count
+            assert [each["cause"] for each in frame["findings"]] == expected
+            await sh(cluster, "node-0", "kubectl delete crd ciliumnetworkpolicys.cilium.io || true")
