@@ -100,6 +100,15 @@ export class Labels {
     this.#taken.push({ x, y, width: size, height: size, text: "" });
   }
 
+  /**
+   * Keeps later labels off a curve.
+   *
+   * @param {Point[]} points
+   */
+  keepClear(points) {
+    for (const point of points) this.reserve(point, 4);
+  }
+
   /** @returns {Box | null} */
   #first(texts, placesFor) {
     for (const text of texts) {

@@ -27,10 +27,11 @@ export class Rounds {
    * @param {Event[]} unmatched The recent messages whose arrival has not been reported.
    */
   addNote(note, unmatched) {
-    if (!note.peer || note.routine || note.update) return;
+    if (!note.peer || note.update) return;
     const isRecent = ({ t }) => note.t - t < ROUND_S;
     this.#active = this.#active.filter((round) => isRecent(round.note));
-    note.isAside = this.#active.some((round) => !round.note.isAside);
+    // The rounds that keep a detour alive would hide it.
+    note.isAside = note.routine || this.#active.some((round) => !round.note.isAside);
     const round = { note, helpers: new Set() };
     this.#active.push(round);
     const probe = unmatched

@@ -90,6 +90,7 @@ export function detourLines({ state, ring, observer, viewers, labels, show }) {
     const longest = legs.reduce((one, other) => (spanOf(other) > spanOf(one) ? other : one));
     const text = `${hops[0]} ${isMutual ? "↔" : "→"} ${to} via ${hops[1]}`;
     if (rank < MAX_DETOURS) show(labels.onCurve(longest, text), "detour");
+    legs.forEach((points) => labels.keepClear(points));
     // Only the ends have arrowheads, so that the legs read as one line.
     const shapes = legs.flatMap((points, index) => {
       if (index === legs.length - 1) return arrow(points, 15);
@@ -99,7 +100,8 @@ export function detourLines({ state, ring, observer, viewers, labels, show }) {
       const incoming = legs[index][legs[index].length - 1];
       return line([incoming, ring.place(hops[index + 1]), points[0]], "joint");
     });
-    return tree("g", { "data-hops": hops.join(" ") }, ...shapes, ...joints);
+    const halos = legs.map((points) => line(points, "halo"));
+    return tree("g", { "data-hops": hops.join(" ") }, ...halos, ...shapes, ...joints);
   });
 }
 
@@ -111,8 +113,11 @@ export function doubtLines({ state, ring, viewers, labels, show }) {
   const doubts = ownDoubts(state, viewers).filter(({ peer }) => ring.has(peer));
   return doubts.slice(0, MAX_DOUBTS).map(({ node, peer, state: word = "" }) => {
     const points = ring.curve(node, peer, -1.2);
-    show(labels.onCurve(points, `sees it as ${word}`, 0.4), "warn solid");
-    return tree("g", { class: "warn", "data-hops": `${node} ${peer}` }, ...arrow(points, 14));
+    const sentence = doubts.length === 1 && `${node} sees ${peer} as ${word}`;
+    const box = sentence && labels.onCurve(points, sentence, 0.4);
+    show(box || labels.onCurve(points, `sees it as ${word}`, 0.4), "warn solid");
+    const attributes = { class: "warn", "data-hops": `${node} ${peer}` };
+    return tree("g", attributes, line(points, "halo"), ...arrow(points, 14));
   });
 }
 

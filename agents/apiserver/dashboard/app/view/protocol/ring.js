@@ -65,7 +65,7 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const layers = {
     direct: directLines(drawing),
     spread: spreadLines(drawing),
-    ...{ faults, detours, doubts, messages },
+    ...{ faults, messages, detours, doubts },
     nodes: nodeShapes(drawing),
     labels: pills,
   };
