@@ -46,8 +46,22 @@ export const ownDoubts = (state, viewers) =>
     .sort((one, other) => one.at - other.at);
 
 /**
+ * Whether a fault keeps everything that one node sends from reaching another.
+ *
+ * @param {State} state
+ */
+function isSilenced(state, from, to) {
+  const status = state.members.get(from)?.status?.state;
+  const separates = ({ near, far }, one, other) =>
+    near.includes(one) && (far ? far.includes(other) : !near.includes(other));
+  const isCut = (link) =>
+    link.cut && (separates(link, from, to) || (!link.one_way && separates(link, to, from)));
+  return status === "down" || (state.links?.links ?? []).some(isCut);
+}
+
+/**
  * Returns for each node the timer about it that expires first. A routine timer, which each
- * heartbeat restarts, counts only after half of its time.
+ * heartbeat restarts, counts only after half of its time, or if no heartbeat can arrive.
  *
  * @param {State} state
  * @param {string[]} owners
@@ -58,7 +72,7 @@ export function runningTimers(state, owners, time) {
   for (const owner of owners)
     for (const timer of state.members.get(owner)?.timers.values() ?? []) {
       const { peer, routine, t, since = t, until = 0 } = timer;
-      const isDue = !routine || time > (since + until) / 2;
+      const isDue = !routine || time > (since + until) / 2 || isSilenced(state, peer, owner);
       if (isDue && until < (first.get(peer)?.until ?? Infinity))
         first.set(peer, { ...timer, since });
     }

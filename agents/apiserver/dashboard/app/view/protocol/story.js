@@ -125,7 +125,11 @@ export function caption(history, time, observer) {
   const state = history.stateAt(time);
   const sentence = (name, { tone = "neutral", text = "" }) =>
     tree("p", { class: `${name} ${tone}` }, ...words(text));
-  const calm = { tone: "good", text: `${history.protocol?.name}: no node doubts another.` };
+  const [truth] = truthsOf(state);
+  const calm = {
+    tone: truth ? "neutral" : "good",
+    text: `${history.protocol?.name}: no node doubts another.`,
+  };
   const headline =
     state.headline && time - state.headline.at < HEADLINE_SHOWN_S ? state.headline : null;
   const latest = history.recent(time, 1).findLast((each) => isStory(each) && shownAt(each) <= time);
@@ -133,7 +137,7 @@ export function caption(history, time, observer) {
   const fact = facts[0] ?? calm;
   let [first, detail] = [
     headline ?? fact,
-    latest && latest !== headline ? latest : headline ? facts[0] : facts[1],
+    latest && latest !== headline ? latest : headline ? facts[0] : (facts[1] ?? truth),
   ];
   if (observer) {
     const age = state.isUp(observer) ? "believes" : "last believed";
