@@ -44,6 +44,21 @@ function reasonFor(state, holders, peer) {
 }
 
 /**
+ * Returns how these nodes send packets to a peer: direct, indirect, none or mixed.
+ *
+ * @param {State} state
+ * @param {string[]} senders
+ */
+function routesOf(state, senders, peer) {
+  const [first, ...rest] = senders.map((name) => {
+    const via = state.members.get(name)?.routes.get(peer)?.via;
+    if (!via) return "none";
+    return via === peer ? "direct" : "indirect";
+  });
+  return rest.every((each) => each === first) ? first : "mixed";
+}
+
+/**
  * Returns the present state in sentences, as the observer sees it or else as all nodes do.
  *
  * @param {State} state
@@ -58,22 +73,19 @@ function factsOf(state, observer, time) {
     const ownOpinions = own ? [{ state: own.state, tone: own.tone, holders: viewers }] : [];
     for (const opinion of observer ? ownOpinions : opinionsOf(state, name)) {
       if (opinion.tone === "good") continue;
-      const routed = opinion.holders.filter((each) => state.members.get(each)?.routes.has(name));
-      const routes = routed.length
-        ? routed.length === opinion.holders.length
-          ? "all"
-          : "some"
-        : "none";
+      const routes = routesOf(state, opinion.holders, name);
       const key = JSON.stringify([opinion, routes]);
       groups.set(key, { ...opinion, routes, names: [...(groups.get(key)?.names ?? []), name] });
     }
   }
   const beliefs = [...groups.values()].map(({ state: word, tone, holders, names, routes }) => {
     const s = holders.length > 1 ? "" : "s";
-    const packets =
-      { all: `, but still send${s} packets there`, none: `, and send${s} no packets there` }[
-        routes
-      ] ?? "";
+    const packets = {
+      direct: `, but still send${s} packets there`,
+      indirect: `, and send${s} packets there through others`,
+      none: `, and send${s} no packets there`,
+      mixed: "",
+    }[routes];
     const text = `${someNames(holders, 4)} see${s} ${someNames(names, 4)} as ${word}${packets}.`;
     return { tone, text, why: names.length === 1 ? reasonFor(state, holders, names[0]) : "" };
   });
