@@ -128,5 +128,7 @@ export function spreadLines({ ring, observer, update }) {
       ({ node, source }) =>
         source !== node && ring.has(source, node) && (!observer || node === observer),
     )
-    .map(({ node, source }) => tree("g", {}, ...arrow(ring.curve(source, node, 1), 10)));
+    .map(({ node, source }) =>
+      tree("g", { "data-hops": `${source} ${node}` }, ...arrow(ring.curve(source, node, 1), 10)),
+    );
 }
