@@ -1,0 +1,323 @@
+"""The Protocol view and the history in a real browser, with events recorded in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import pytest_asyncio
+
+import podwire
+from tests.support.browser import CHROMIUM
+from tests.support.map_replay import FRAME, application, show
+from tests.support.protocol_view import Replay, watching
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from tests.support.browser import Page
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
+]
+
+VIOLATIONS = (Path(__file__).parents[2] / "support/ring_geometry.js").read_text().rstrip(";\n")
+HOSTILE = "</script></text><img src=x onerror=alert(1)><!--"
+# The view shows an event at most this long after it happened.
+DELAY_S = 0.85
+
+
+async def incident(cluster: podwire.Cluster, replay: Replay) -> None:
+    """Cut the link from the first to the last node, stop node-1, and partition the cluster."""
+    first, *_, last = names = replay.ring
+    async with cluster.cut(first, last):
+        await replay.until(lambda: replay.via(first, last) != last, timeout_s=600)
+        await asyncio.sleep(3)
+    await asyncio.sleep(3)
+    async with cluster.poweroff("node-1"):
+        await asyncio.sleep(6)
+    await asyncio.sleep(3)
+    async with cluster.cut(*halves(names)):
+        await asyncio.sleep(8)
+    await asyncio.sleep(3)
+
+
+async def everything_at_once(cluster: podwire.Cluster, replay: Replay) -> None:
+    """Crowd the picture within a few seconds, because a large cluster is slow to simulate."""
+    async with cluster.cut(*halves(replay.ring)), cluster.poweroff("node-1"):
+        await asyncio.sleep(3)
+
+
+def halves(names: list[str]) -> tuple[str, str]:
+    half = len(names) // 2
+    return ",".join(names[:half]), ",".join(names[half:])
+
+
+@functools.cache
+def recording(network: str, nodes: int) -> Replay:
+    async def main() -> Replay:
+        async with podwire.Cluster(nodes=nodes, network=network, time="virtual") as cluster:
+            await asyncio.sleep(5)
+            async with watching(cluster) as replay:
+                await (incident if nodes <= 8 else everything_at_once)(cluster, replay)
+        return replay
+
+    # Virtual time needs an event loop of its own.
+    with ThreadPoolExecutor() as thread:
+        return thread.submit(podwire.run, main, time="virtual").result()
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def tab(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
+    async with application(tmp_path_factory.mktemp("browser")) as page:
+        yield page
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(tab: Page) -> AsyncIterator[Page]:
+    tab.errors.clear()
+    yield tab
+    # The server has no cluster, and rejects the dashboard's own requests.
+    assert [error for error in tab.errors if "401" not in error] == []
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def gossip(page: Page) -> Replay:
+    """The recording of eight gossip nodes, which the page shows."""
+    replay = recording("gossip", 8)
+    await show(page, replay.lines)
+    return replay
+
+
+async def seek(page: Page, time: float, selected: str = "") -> None:
+    await page.evaluate(f"view.change({{selected: '{selected}'}}), view.seek({time})")
+
+
+async def values(page: Page, selector: str, value: str = "textContent") -> Any:
+    every = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    return await page.evaluate(f"{every}.map((each) => each.{value})")
+
+
+async def hops(page: Page, selector: str) -> list[list[str]]:
+    return await values(page, f".ring-area {selector}[data-hops]", "dataset.hops.split(' ')")
+
+
+def faults(replay: Replay) -> list[float]:
+    """Return when the link is cut and healed, and when the partition starts and ends."""
+    return [event["t"] for event in replay.find("links") if not event.get("routine")]
+
+
+@pytest.mark.parametrize(
+    ("network", "nodes"),
+    [("gossip", 3), ("gossip", 8), ("gossip", 30), ("weave", 4), ("calico", 3)],
+)
+async def test_the_ring_is_legible_throughout_an_incident(
+    page: Page, network: str, nodes: int
+) -> None:
+    await show(page, recording(network, nodes).lines)
+    found = await page.evaluate(f"""(() => {{
+      const stops = player.history.stops("protocol");
+      const sample = stops.filter((_, index) => index % Math.ceil(stops.length / 24) === 0);
+      return sample.map(({{ at }}, index) => {{
+        view.change({{ selected: index % 3 ? "" : `machine/node-${{index % {nodes}}}` }});
+        view.seek(at + (index % 2) * 0.3);
+        return ({VIOLATIONS})();
+      }});
+    }})()""")
+    assert len(await values(page, ".ring-area .member")) == nodes
+    assert len(found) > 5
+    assert [each for moment in found for each in moment] == []
+
+
+async def test_the_legibility_check_finds_violations(page: Page, gossip: Replay) -> None:
+    await seek(page, faults(gossip)[1] - 0.1)
+    found = await page.evaluate(f"""(() => {{
+      const one = (selector) => document.querySelector(`.ring-area ${{selector}}`);
+      const {{ cx, cy }} = one(".body");
+      one(".stroke").setAttribute("d", `M0 ${{cy.baseVal.value}}L900 ${{cy.baseVal.value}}`);
+      one(".labels").append(one(".tag-box").cloneNode(true));
+      one(".member text").setAttribute("font-size", 11);
+      one(".tag-box:nth-child(2) rect").setAttribute("x", -5);
+      return ({VIOLATIONS})();
+    }})()""")
+    for violation in ("a line crosses", "overlaps", "smaller than 12 px", "is clipped"):
+        assert violation in " ".join(found)
+
+
+async def test_no_curve_between_two_nodes_crosses_a_third(page: Page, gossip: Replay) -> None:
+    found = await page.evaluate("""(async () => {
+      const { Ring, distance } = await import("./model/protocol/geometry.js");
+      const { width, height } = document.querySelector(".ring-area").getBoundingClientRect();
+      const found = [];
+      for (const count of [2, 3, 4, 5, 6, 8, 11, 15, 21, 32]) {
+        const ring = new Ring([...Array(count).keys()], width, height);
+        const places = [...ring.places.values()];
+        const isClear = (point) => places.every((place) => distance(place, point) > ring.radius);
+        for (const from of ring.names)
+          for (const to of ring.names.filter((each) => each !== from))
+            if (!ring.curve(from, to, [-1.2, 0, 1][(from + to) % 3]).every(isClear))
+              found.push([count, from, to]);
+      }
+      return found;
+    })()""")
+    assert found == []
+
+
+async def test_a_missed_ack_shows_the_indirect_probes_and_then_one_detour(
+    page: Page, gossip: Replay
+) -> None:
+    missed = gossip.find("note", label="missed")[0]
+    prober, silent = missed["node"], missed["peer"]
+    requests = gossip.at(missed["t"] + 0.05).find("sent", node=prober, label="ping-req")
+    await seek(page, missed["t"] + 0.6)
+    assert await hops(page, ".lost") == [[prober, silent]]
+    shown = await hops(page, ".notable[data-label=ping-req]")
+    assert shown == [[prober, each["peer"]] for each in requests]
+    assert len(shown) == 3
+
+    time = faults(gossip)[1] - 0.1
+    await seek(page, time, "machine/node-0")
+    relay = gossip.at(time).via("node-0", "node-7")
+    assert await hops(page, ".detours > ") == [["node-0", relay, "node-7"]]
+    assert {"link cut", "relay", f"node-0 → node-7 via {relay}"} <= {
+        *await values(page, ".tag-box")
+    }
+
+
+async def test_a_suspicion_shows_who_suspects_whom_why_and_who_knows(
+    page: Page, gossip: Replay
+) -> None:
+    first = gossip.find("belief", peer="node-1", state="suspect")[0]
+    await seek(page, first["t"] + 0.001)
+    assert await hops(page, ".doubts > ") == [[first["node"], "node-1"]]
+    [headline] = await values(page, ".headline")
+    assert headline.startswith(f"{first['node']} suspects node-1: no ack, directly or through")
+    assert await values(page, ".reach b") == ["1 of 7 know"]
+    assert await values(page, ".member:has(.timer)", "dataset.key") == ["machine/node-1"]
+    assert any(re.search(r"suspect · [\d.]+ s", each) for each in await values(page, ".tag-box"))
+
+    learned = gossip.find("belief", update=first["update"], peer="node-1")
+    await seek(page, first["t"] + 2 * DELAY_S)
+    assert await values(page, ".reach b") == ["7 of 7 know"]
+    edges = {}
+    for each in learned:
+        edges.setdefault(each["node"], each.get("source"))
+    expected = sorted([source, node] for node, source in edges.items() if source)
+    assert sorted(await hops(page, ".spread > ")) == expected
+
+
+async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> None:
+    refuted = gossip.find("note", label="refuted")[-1]
+    await seek(page, refuted["t"] + DELAY_S)
+    assert "refuted" in await values(page, ".tag-box")
+    assert any(refuted["text"] in each for each in await values(page, ".entries li"))
+
+
+async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:
+    time = faults(gossip)[3] - 0.1
+    states = [gossip.at(time - DELAY_S * step / 8) for step in range(9)]
+    doubted = {}
+    for observer in ("node-0", "node-7"):
+        await seek(page, time)
+        await page.click(f'.member[data-key="machine/{observer}"]')
+        await page.shows(f"The cluster as {observer} believes it to be.", "partition")
+        shown = dict(
+            each.split(", ") for each in await values(page, ".ring-area .member", "ariaLabel")
+        )
+        assert shown.pop(observer) == "point of view"
+        for peer, word in shown.items():
+            assert word in {state.belief(observer, peer) or "unknown" for state in states}
+        doubted[observer] = {peer for peer, word in shown.items() if word != "alive"}
+    assert doubted["node-0"] & set(gossip.ring[4:])
+    assert doubted["node-7"] & set(gossip.ring[:4])
+
+
+async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Page) -> None:
+    replay = recording("calico", 3)
+    await show(page, replay.lines)
+    await seek(page, faults(replay)[0] + 1)
+    timed = await values(page, ".member:has(.timer)", "dataset.key")
+    assert timed == ["machine/node-0", "machine/node-2"]
+    await page.shows("node-0's BGP hold timer for node-2 expires in")
+
+
+async def test_the_timeline_steps_through_events_and_replays_slowly(
+    page: Page, gossip: Replay
+) -> None:
+    await page.click("#step-forward")
+    await page.shows("Paused", gossip.find("links", t=faults(gossip)[0])[0]["text"])
+    cut = await page.evaluate("player.time")
+    await page.press(".")
+    assert "got no ack" in (await values(page, ".headline"))[0]
+    await page.press(",")
+    assert await page.evaluate("player.time") == cut
+
+    start, elapsed, advanced = await page.evaluate("""(async () => {
+      const speed = document.querySelector("#speed");
+      speed.value = 10;
+      speed.dispatchEvent(new Event("change"));
+      const moved = () => new Promise((resolve) => {
+        const before = player.time;
+        const look = () => player.time > before ? resolve(performance.now()) : setTimeout(look);
+        look();
+      });
+      document.querySelector("#pause").click();
+      const [startMs, start] = [await moved(), player.time];
+      let endMs = startMs;
+      while (endMs < startMs + 1000) endMs = await moved();
+      return [start, (endMs - startMs) / 1000, player.time - start];
+    })()""")
+    assert start > cut
+    assert advanced == pytest.approx(elapsed / 10, rel=0.5)
+
+
+@pytest.mark.parametrize("limit", [{"seconds": 15}, {"events": 700}, {"frameCharacters": 9000}])
+async def test_a_history_keeps_its_limit_and_the_state_at_its_start(
+    page: Page, limit: dict[str, int]
+) -> None:
+    lines = recording("gossip", 8).lines
+    peaks, starts, states = await page.evaluate(f"""(async () => {{
+      const {{ LIMITS, Recorder }} = await import("./model/history.js");
+      const recorders = [new Recorder({{ ...LIMITS, ...{json.dumps(limit)} }}), new Recorder()];
+      const [bounded, whole] = recorders.map(({{ history }}) => history);
+      const [peaks, states] = [{{}}, []];
+      const tables = (history, time) => [...history.stateAt(time).members].sort().map(
+        ([name, {{ status, beliefs, routes, timers }}]) => [name, status?.state,
+          ...[beliefs, routes, timers].map((table) =>
+            [...table].map(([key, each]) => [key, each.state ?? each.via ?? each.until]).sort())]);
+      for (const [index, line] of {json.dumps(lines)}.entries()) {{
+        for (const recorder of recorders) {{
+          recorder.addFrame({{ ...{json.dumps(FRAME)}, now: line.now }});
+          recorder.addLine(line);
+        }}
+        const sizes = {{
+          seconds: bounded.end - bounded.start,
+          events: bounded.events.filter(({{ at }}) => at > bounded.start).length,
+          frameCharacters: bounded.frames.reduce((sum, {{ json }}) => sum + json.length, 0),
+        }};
+        for (const name in sizes) peaks[name] = Math.max(peaks[name] ?? 0, sizes[name]);
+        if (index % 20 === 0)
+          states.push([bounded, whole].map((history) => tables(history, bounded.start)));
+      }}
+      return [peaks, [bounded.start, whole.start], states];
+    }})()""")
+    [(name, most)] = limit.items()
+    assert most / 2 < peaks[name] <= most
+    assert starts[0] > starts[1]
+    assert [bounded for bounded, _ in states] == [whole for _, whole in states]
+
+
+async def test_hostile_names_and_messages_stay_text(page: Page) -> None:
+    lines = json.dumps(recording("gossip", 3).lines).replace("node-1", HOSTILE)
+    await show(page, json.loads(lines))
+    await page.evaluate("view.seek(player.history.end)")
+    await page.shows(HOSTILE)
+    assert await values(page, "main :is(img, script)") == []
