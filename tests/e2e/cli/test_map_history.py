@@ -1,0 +1,135 @@
+"""The map's history in a real browser: live, paused and saved, for a dual-stack gossip cluster."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+import os
+import re
+from typing import TYPE_CHECKING
+
+import pytest
+import pytest_asyncio
+
+from tests.support.browser import CHROMIUM, browser
+from tests.support.harness import Podwire
+from tests.support.ui import running_ui
+from tests.support.waiting import until
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+    from pathlib import Path
+
+    from tests.support.browser import Page
+    from tests.support.ui import Ui
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
+]
+
+HOSTILE = "</script></text><img src=x onerror=alert(1)><!--"
+DETOUR = """document.querySelector('.detours [data-hops~="node-0"][data-hops~="node-2"]')"""
+FAULT = "document.querySelector('.faults button')"
+
+
+@pytest.fixture(scope="module")
+def cluster(home: Path) -> Iterator[Podwire]:
+    podwire = Podwire(home, f"t{os.getpid()}")
+    options = ("--nodes", "3", "--network", "gossip", "--ip-family", "dual")
+    podwire.podwire("up", *options, "--detach", "--with-parent", "--fresh")
+    podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+    yield podwire
+    podwire.podwire("down")
+
+
+@pytest.fixture(scope="module")
+def ui(cluster: Podwire) -> Iterator[Ui]:
+    with running_ui(cluster) as started:
+        yield started
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def page(ui: Ui, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
+    async with browser(tmp_path_factory.mktemp("browser")) as page:
+        await page.use_width(1280, 720)
+        await page.go(ui.url)
+        await page.until("document.querySelector('[data-connection=live]')")
+        yield page
+
+
+async def test_a_probe_takes_the_chosen_family(page: Page, cluster: Podwire) -> None:
+    await page.click("#tab-probe")
+    await page.type("#probe-source", "node-0")
+    await page.type("#probe-target", "node-1")
+    addresses = cluster.get("node", "node-1")["status"]["addresses"]
+    ipv4, ipv6 = (each["address"] for each in addresses if each["type"] == "InternalIP")
+    for version, address in ((6, ipv6), (4, ipv4)):
+        await page.evaluate(f"document.querySelector('#probe-family').value = {version}")
+        await page.click("#probe-send")
+        await page.until(
+            f"document.querySelector('.probe-stages').textContent.includes('{address}')"
+        )
+        assert (
+            f"-{version}"
+            in (await page.evaluate("document.querySelector('#probe-command').textContent")).split()
+        )
+    await page.click("#probe-clear")
+    await page.click("#tab-status")
+    assert page.errors == []
+
+
+async def test_an_incident_can_be_paused_saved_and_replayed_without_a_server(
+    page: Page, cluster: Podwire, ui: Ui, tmp_path: Path
+) -> None:
+    def saved() -> list[Path]:
+        return list(tmp_path.glob(f"podwire-{cluster.name}-*.html"))
+
+    rule = ("INPUT", "-p", "udp", "-m", "comment", "--comment", HOSTILE, "-j", "DROP")
+    await page.click("#views button", "Protocol")
+    await page.shows("no node doubts another")
+    cluster.podwire("cut", "node-0", "node-2")
+    await page.until(DETOUR)
+    await page.click("#tab-status")
+    await page.until(FAULT)
+
+    # Both views stay in the past, where nothing can be changed.
+    await page.click("#pause")
+    await page.shows("Paused", "This is the past.")
+    cluster.podwire("heal")
+    await page.until("/Paused: (?!0|1\\b)/.test(document.body.innerText)")
+    assert await page.evaluate(f"Boolean({DETOUR}) && {FAULT}.disabled")
+    await page.click("#go-live")
+    await page.until(f"!{DETOUR} && !{FAULT}")
+    cluster.node("node-1", "iptables", "-I", *rule)
+    await page.shows(HOSTILE)
+
+    await page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+    await page.click("#save")
+    await until(saved, "the file is saved")
+    [path] = saved()
+    text = path.read_text("utf-8")
+    *files, packed = map(base64.b64decode, re.findall(r'(?:base64,|id="history">)([^"<]+)', text))
+    history = gzip.decompress(packed).decode()
+    assert HOSTILE in history
+    assert HOSTILE not in text
+    assert ui.token not in "".join([text, history, *map(bytes.decode, files)])
+
+    assert page.errors == []
+    await page.go("about:blank")
+    page.requests.clear()
+    await page.go(path.as_uri())
+    await page.shows("Paused", "node-2")
+    for condition in (DETOUR, f"document.body.innerText.includes({json.dumps(HOSTILE)})"):
+        await page.evaluate(f"""(() => {{
+          for (let step = 0; step < 1000 && !({condition}); step++)
+            document.querySelector("#step-forward").click();
+        }})()""")
+        assert await page.evaluate(f"Boolean({condition})")
+        await page.click("#views button", "Cluster")
+    assert await page.evaluate("document.querySelectorAll('main :is(img, script)').length") == 0
+    requested = {each.partition("#")[0] for each in page.requests if not each.startswith("data:")}
+    assert requested == {path.as_uri()}
+    assert page.errors == []
