@@ -174,6 +174,17 @@ async def test_a_click_partitions_a_link_and_shows_the_command(
     await until(lambda: cluster.node(*ping, check=False).code == 0, "node-1 answers")
 
 
+async def test_the_result_of_an_action_disappears_when_a_command_undoes_it(
+    page: Page, cluster: Podwire
+) -> None:
+    await open_view(page, "#/network?selected=machine/node-2&tab=details")
+    await page.click(".action button[aria-label*='podwire cut']")
+    await page.until(f"{found('[data-outcome=done] code')} && {found('.faults button')}")
+    cluster.podwire("heal")
+    await page.until(f"!{found('.outcome code')}")
+    await page.until(HEALTHY)
+
+
 async def test_a_click_crashes_a_node(page: Page, cluster: Podwire) -> None:
     await page.click(f"{item('machine/node-2')} text", "node-2")
     await page.click(".action button[aria-label*='podwire crash']")
@@ -314,6 +325,7 @@ async def test_a_probe_agrees_with_trace(page: Page, cluster: Podwire, tmp_path:
     await until(lambda: traced(cluster, "far:80")["answer"]["ok"])
     await page.click("#probe-send")
     await page.shows("Delivered")
+    assert "selected" not in await query(page)
     await assert_follows(page, traced(cluster, "far:80"))
     address = cluster.get("pod", "far")["status"]["podIP"]
     assert await texts(page, ".probe-stages [data-kind=service] mark") == [f"{address}:80"]
@@ -337,6 +349,16 @@ async def test_a_probe_agrees_with_trace(page: Page, cluster: Podwire, tmp_path:
         cluster.kubectl("delete", "pod,service", "far", "--now")
     await page.click("#probe-clear")
     await page.until(f"!{found('.probe-way')}")
+
+
+async def test_clicks_on_the_map_choose_the_ends_of_a_probe(page: Page, cluster: Podwire) -> None:
+    await open_view(page, "#/network?tab=probe")
+    await page.click(item("pod/default/client"))
+    await page.click(f"{item('machine/node-1')} text", "node-1")
+    await page.shows(f"podwire trace --name {cluster.name} client node-1")
+    assert await query(page) == {"tab": "probe"}
+    # This cluster has one IP family, and its network has no Protocol view.
+    assert await page.evaluate(f"{found('#probe-family')}.hidden && !{found('#views')}")
 
 
 def traced(cluster: Podwire, *arguments: str) -> Any:

@@ -80,7 +80,7 @@ def test_bad_actions_are_rejected(body: bytes, message: str) -> None:
         action_arguments(body, "podwire")
 
 
-@pytest.mark.parametrize("field", ["source", "target", "udp", "namespace"])
+@pytest.mark.parametrize("field", ["source", "target", "udp", "namespace", "version"])
 def test_bad_probes_are_rejected(field: str) -> None:
     with pytest.raises(UsageError, match=f"^{field}: expected"):
         probe_request(json.dumps({"source": "a", "target": "b", field: 7}).encode())
