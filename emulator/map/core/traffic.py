@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 SMOOTHING_S: Final = 3.0
 # A flow disappears when it has had no packet for this long.
 IDLE_S: Final = 10.0
-# A flow has failed when its requests have had no reply for this long.
+# A flow has failed when its client has sent for this long without a reply; a last ACK needs none.
 UNANSWERED_S: Final = 2.0
 # The flows that are remembered, and those that are shown; flows with drops come first.
 MAX_KNOWN_FLOWS: Final = 2000
@@ -67,8 +67,8 @@ class Traffic:
     def __init__(self, now: float) -> None:
         self._at = now
         self._flows: dict[_Ident, _Rates] = {}
-        # Since when each flow has had requests but no reply.
-        self._waiting: dict[_Ident, float] = {}
+        # The times of each flow's first and last request since its last reply.
+        self._waiting: dict[_Ident, tuple[float, float]] = {}
         self._loads: dict[str, _Rates] = {}
         self._counters: dict[str, tuple[int, int, float]] = {}
         # By machine and interface: the rates, the last count of bytes, and its time.
@@ -97,7 +97,7 @@ class Traffic:
             if replies:
                 self._waiting.pop(ident, None)
             elif packets and (ident[3] != "udp" or ident[4] == _DNS_PORT):
-                self._waiting.setdefault(ident, now)
+                self._waiting[ident] = self._waiting.get(ident, (now, now))[0], now
         self._waiting = {ident: at for ident, at in self._waiting.items() if ident in self._flows}
         before = self._counters
         self._counters = {
@@ -134,7 +134,7 @@ class Traffic:
 
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
-        late = {ident for ident, at in self._waiting.items() if self._at - at >= UNANSWERED_S}
+        late = {e for e, (first, last) in self._waiting.items() if last - first >= UNANSWERED_S}
         found = [Flow(*ident, *e.rounded(), ident in late) for ident, e in self._flows.items()]
         found.sort(key=lambda each: (not each.has_failed, -each.drops_per_s, -each.bytes_per_s))
         return tuple(sorted(found[:MAX_FLOWS]))

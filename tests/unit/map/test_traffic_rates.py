@@ -39,3 +39,21 @@ def test_the_drop_rate_of_a_busy_flow_is_cleared_10_seconds_after_its_last_drop(
         if flow.drops_per_s:
             dropping.append(second)
     assert dropping == [*range(1, 6 + 10)]
+
+
+def unanswered_seconds(replies: dict[int, int]) -> list[int]:
+    """Return when a flow counts as unanswered, given the replies in each second with packets."""
+    traffic, found = Traffic(0), []
+    for second in range(1, 10):
+        reported = [{**conversation(0), "replies": replies[second]}] if second in replies else []
+        traffic.update(EVIDENCE, {"node-0": reported}, second)
+        found += [second for each in traffic.flows() if each.is_unanswered]
+    return found
+
+
+def test_a_flow_is_unanswered_from_its_retransmissions_until_a_reply() -> None:
+    assert unanswered_seconds({1: 0, 2: 0, 4: 0, 8: 1}) == [4, 5, 6, 7]
+
+
+def test_the_last_acknowledgment_of_an_idle_connection_needs_no_reply() -> None:
+    assert unanswered_seconds({1: 50, 2: 0}) == []
