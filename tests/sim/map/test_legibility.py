@@ -85,6 +85,12 @@ def test_both_ip_families_are_shown_and_subnets_differ() -> None:
     assert "flannel-v6.1" in shown
 
 
+def test_an_address_that_does_not_fit_beside_its_pod_s_name_gets_a_second_line() -> None:
+    texts = shapes_of(states_of("calico-3")["calm"].frame()["scene"]).texts
+    of_pods = [each.name for each in texts if each.owner and each.owner.name.startswith("pod/")]
+    assert sum(each.startswith("192.168.") for each in of_pods) == 3
+
+
 def test_a_long_probe_has_few_numbers_and_always_the_current_one() -> None:
     scenario = states_of("racks-4")["probe"]
     assert scenario.probe is not None

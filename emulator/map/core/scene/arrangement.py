@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.map.core.scene.geometry import Box, bounds, spread, width_of
+from podwire.emulator.map.core.scene.geometry import Box, bounds, spread, width_of, workload_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
 from podwire.emulator.map.core.scene.routing import ports, route
 from podwire.emulator.map.core.scene.rows import MAX_COLUMNS, Row, areas_of, plan_rows, runs
@@ -340,7 +340,9 @@ def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
             continue
         devices_height, indent = (72, 26) if card in found.parts else (2, 10)
         height, pitch = box.h - found.header - devices_height, POD_PITCH
-        if found.inventory.is_dual_stack and len(pods) * (pitch + LINE) <= height:
+        lines = (f"{workload_of(each.name)}…{''.join(each.addresses[:1])}" for each in pods)
+        is_narrow = any(width_of(each) > box.w - indent - 46 for each in lines)
+        if (is_narrow or found.inventory.is_dual_stack) and len(pods) * (pitch + LINE) <= height:
             pitch += LINE
         room = int(height // pitch)
         named = _first(pods, room, wanted) if room > 0 and box.w >= 130 else []
