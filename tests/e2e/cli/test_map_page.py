@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 
 from tests.support.browser import CHROMIUM, browser
+from tests.support.map_geometry import AREA
 from tests.support.ui import running_ui
 from tests.support.waiting import until
 
@@ -119,6 +120,15 @@ async def test_the_map_agrees_with_kubectl(page: Page, cluster: Podwire) -> None
         assert outer["left"] <= inner["left"] < inner["right"] <= outer["right"]
         assert outer["top"] <= inner["top"] < inner["bottom"] <= outer["bottom"]
     assert "flannel" in await page.evaluate(f"{found('h1')}.textContent")
+
+
+async def test_the_picture_has_the_area_that_the_geometry_checker_assumes(page: Page) -> None:
+    width, height, hidden_width, hidden_height = await page.evaluate(f"""((it) => [
+      it.clientWidth, it.clientHeight, it.scrollWidth - it.clientWidth,
+      it.scrollHeight - it.clientHeight])({found(".picture")})""")
+    assert width >= AREA[0]
+    assert height >= AREA[1]
+    assert (hidden_width, hidden_height) == (0, 0)
 
 
 @pytest.mark.parametrize(
