@@ -28,7 +28,12 @@ setup:
     metadata: {name: web, labels: {app: web}}
     spec:
       nodeName: node-1
-      containers: [{name: main, image: nginx}]
+      containers:
+      - name: main
+        image: nginx
+        lifecycle:
+          postStart:
+            exec: {command: [dd, if=/dev/zero, of=/usr/share/nginx/html/report, bs=1000, count=100]}
     ---
     apiVersion: v1
     kind: Service
@@ -38,8 +43,6 @@ setup:
       selector: {app: web}
       ports: [{port: 80}]
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
-- pod: web
-  run: dd if=/dev/zero of=/usr/share/nginx/html/report bs=1000 count=100
 fault:
 - node: node-1
   run: |
