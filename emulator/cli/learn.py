@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import sys
 from typing import TYPE_CHECKING, Final
 
@@ -123,17 +124,23 @@ def _hint(cluster: str, current: Progress) -> int:
 def _check(cluster: str, current: Progress) -> int:
     from podwire.emulator.learn import session
 
+    restart = text.learn_command("restart", cluster)
     if not (current.is_prepared and ClusterDirectory(cluster).is_running()):
-        restart = text.learn_command("restart", cluster)
         raise PodwireError(f"the lesson's cluster is stopped or not prepared; run '{restart}'")
     lesson = _lesson(current)
     print(f"Checking; a repair has {lesson.settle_s:g} s to take effect …", file=sys.stderr)
-    results = asyncio.run(session.check(cluster, lesson))
+    for number in (signal.SIGTERM, signal.SIGHUP):  # like Ctrl-C, they remove the fresh pods
+        signal.signal(number, lambda *_: signal.raise_signal(signal.SIGINT))
+    results, lost = asyncio.run(session.check(cluster, lesson, current.objects))
     current.is_solved = not any(result.problem for result in results)
     current.save(cluster)
     print(text.outcome(results))
     if not current.is_solved:
+        if len(results) < len(lesson.checks):
+            print("The goals with new pods are tested when these are met.")
         print(f"\nNot solved yet. For a hint, run '{text.learn_command('hint', cluster)}'.")
+        if lost:
+            print(f"Deleted or replaced: {lost}. To start over, run '{restart}'.")
         return 1
     print(f"\nSolved.\n\n{text.in_cluster(lesson.explanation, cluster)}\n")
     if current.name in catalog.NAMES[:-1]:
@@ -169,7 +176,7 @@ def _verify(names: tuple[str, ...]) -> int:
     for name, lesson in [(name, parse(catalog.read_source(name), name)) for name in names]:
         print(name, flush=True)
         try:
-            verify(lesson, lambda line: print(f"  ok    {line}", flush=True))
+            verify(lesson, lambda line, status="ok": print(f"  {status:<6}{line}", flush=True))
         except PodwireError as error:
             print(f"  FAIL  {error}", flush=True)
             code = 1

@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.learn.lesson import Apply
+from podwire.emulator.learn.lesson import Apply, Command, FaultStep, FreshPod
+from podwire.emulator.learn.probes import Probes
 from podwire.emulator.testing.objects import Objects, read_manifest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import Sequence
+    from random import Random
 
-    from podwire.emulator.learn.lesson import Check, Command, Lesson, Step
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.learn.lesson import Check, Lesson, Step
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.observed import Completed
 
@@ -29,6 +32,9 @@ PAUSE_S: Final = 0.5
 # A result counts if this many rounds in a row have it: one round can catch a change halfway.
 ROUNDS: Final = 2
 MAX_DETAIL: Final = 200
+# Lists the objects that no controller recreates.
+_INVENTORY: Final = """kubectl get pods,svc,cm,netpol,deploy,ds,sts,ing -A --no-headers -o \\
+custom-columns=:.kind,:.metadata.name,:.metadata.uid,:.metadata.ownerReferences | grep '<none>$'"""
 _FAILURES: Final = (PodwireError, OSError, aiohttp.ClientError)
 
 
@@ -68,12 +74,13 @@ def _problem(check: Check, done: Completed) -> str:
 
 
 class Exercise:
-    """A lesson on a running cluster."""
+    """A lesson on a running cluster; ``rng`` names the fresh pods."""
 
-    def __init__(self, lesson: Lesson, machines: Machines, objects: Objects) -> None:
+    def __init__(self, lesson: Lesson, machines: Machines, api: RestClient, rng: Random) -> None:
         self._lesson = lesson
         self._machines = machines
-        self._objects = objects
+        self._rng = rng
+        self._api = api
 
     async def prepare(self) -> None:
         """Build the working cluster, then break it; raises PodwireError if either fails."""
@@ -84,9 +91,17 @@ class Exercise:
         if not unmet(await self._until(CONVERGENCE_S, solved=False, rounds=1)):
             raise PodwireError("fault: all checks still pass; add a check that the fault breaks")
 
-    async def check(self) -> list[Result]:
-        """Run the checks, and give a repair the lesson's time to take effect."""
-        return await self._until(self._lesson.settle_s, solved=True, rounds=ROUNDS)
+    async def check(self, settle_s: float = 0) -> list[Result]:
+        """Run the checks; a repair has ``settle_s``, or else the lesson's time, to take effect."""
+        return await self._until(settle_s or self._lesson.settle_s, solved=True, rounds=ROUNDS)
+
+    async def inventory(self) -> dict[str, str]:
+        """Return each object's kind and name by its UID; nothing if the cluster cannot tell."""
+        with contextlib.suppress(*_FAILURES):
+            done = await asyncio.wait_for(self._run(Command("", _INVENTORY)), CHECK_TIMEOUT_S)
+            rows = map(str.split, done.stdout.splitlines())
+            return {uid: f"{kind} {name}" for kind, name, uid, *_ in rows}
+        return {}
 
     async def perform(self, steps: Sequence[Step]) -> None:
         """Run steps in order; raises PodwireError with the place of the first that fails."""
@@ -101,45 +116,81 @@ class Exercise:
 
     async def _perform(self, step: Step) -> None:
         if isinstance(step, Apply):
-            await self._objects.apply(read_manifest(step.objects), "default")
+            await Objects(self._api).apply(read_manifest(step.objects), "default")
+        elif isinstance(step, FaultStep):
+            await self._change_faults(step)
         elif (done := await self._run(step)).exit_code:
             detail = _last_line((done.stderr or done.stdout).replace("\n", " ")) or "no output"
             raise PodwireError(f"exit code {done.exit_code}: {detail}")
 
+    async def _change_faults(self, step: FaultStep) -> None:
+        injector, entry = await self._machines.injector(self._api), step.entry
+        if entry:
+            planned: Any = await injector.plan(entry.kind, *entry.places, **entry.options)
+            if entry.kind.lasts:
+                await injector.add(planned, replace=True)
+            else:
+                await injector.act(entry.kind, planned[0])
+        elif faults := injector.select(*step.arguments) if step.arguments else injector.faults():
+            await injector.heal(faults)
+        else:
+            raise PodwireError("no such fault is active")
+
     async def _until(self, timeout_s: float, *, solved: bool, rounds: int) -> list[Result]:
         """Repeat the checks until ``rounds`` in a row have that outcome, or time runs out."""
         loop = asyncio.get_running_loop()
-        deadline, streak = loop.time() + timeout_s, 0
-        while True:
-            results = await asyncio.gather(*map(self._result, self._lesson.checks))
-            streak = streak + 1 if solved != bool(unmet(results)) else 0
-            if streak == rounds or (not streak and loop.time() >= deadline):
-                return results
-            await asyncio.sleep(PAUSE_S)
+        deadline, streak, tested = loop.time() + timeout_s, 0, 0
+        async with contextlib.aclosing(Probes(self._api, self._rng)) as probes:
+            while True:
+                results = await self._round(probes)
+                streak = streak + 1 if solved != bool(unmet(results)) else 0
+                # A check's first failure is not final: the network may not know its pods yet.
+                is_late = loop.time() >= deadline and len(results) <= tested
+                if streak == rounds or (not streak and is_late):
+                    return results
+                tested = max(tested, len(results))
+                await asyncio.sleep(PAUSE_S)
 
-    async def _result(self, check: Check) -> Result:
+    async def _round(self, probes: Probes) -> list[Result]:
+        """Run the checks, those with fresh pods last: a broken cluster may not start any."""
+        checks, run = self._lesson.checks, self._result
+        last = [each for each in checks if each.probe or isinstance(each.backend, FreshPod)]
+        results = await asyncio.gather(*(run(each, probes) for each in checks if each not in last))
+        if not unmet(results):
+            results += await asyncio.gather(*(run(each, probes) for each in last))
+        return results
+
+    async def _result(self, check: Check, probes: Probes) -> Result:
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                return Result(check, _problem(check, await self._run(check.command)))
+                return Result(check, await self._attempt(check, probes))
         except TimeoutError:
             return Result(check, f"no result after {CHECK_TIMEOUT_S:g} s")
         except _FAILURES as error:
             # Deleting a client that must be blocked does not meet the goal.
             return Result(check, f"cannot be tested: {_last_line(str(error))}")
 
+    async def _attempt(self, check: Check, probes: Probes) -> str:
+        """Run a check's command, and return what is wrong with its outcome."""
+        command = check.command
+        if check.probe:
+            await self._machines.check_working(check.probe.node)
+            namespace, name, _ = await probes.ready(check.probe)
+            command = replace(command, pod=name, namespace=namespace)
+        if not check.backend:
+            return _problem(check, await self._run(command))
+        (namespace, name, address), token = await probes.ready(check.backend), probes.word()
+        script = f"TOKEN={token} BACKEND={address} SERVICE={name}.{namespace}\n{command.script}"
+        if problem := _problem(check, await self._run(replace(command, script=script))):
+            return problem
+        has_arrived = token in await self._machines.logs(self._api, namespace, name, "", False)
+        pod = f"the pod {name}" if isinstance(check.backend, tuple) else "the new pod"
+        if check.exit_code:
+            return f"the request reached {pod}" if has_arrived else ""
+        return "" if has_arrived else f"the response did not come from {pod}"
+
     async def _run(self, command: Command) -> Completed:
-        machines, argv = self._machines, ("sh", "-ec", command.script)
+        machines, api, argv = self._machines, self._api, ("sh", "-ec", command.script)
         if command.pod:
-            api = self._objects.client
             return await machines.run_in_pod(api, command.namespace, command.pod, argv, "", "")
         return await machines.run_on_node(command.node or machines.nodes[0], argv)
-
-
-@contextlib.asynccontextmanager
-async def exercise_on(lesson: Lesson, machines: Machines) -> AsyncGenerator[Exercise]:
-    """Connect to running machines."""
-    client = machines.client()
-    try:
-        yield Exercise(lesson, machines, Objects(client))
-    finally:
-        await client.close()

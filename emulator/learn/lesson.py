@@ -8,14 +8,17 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.files.yamltext import load_yaml
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.fields import TOP, Fields, type_name
+from podwire.emulator.testing.schedule import Entry, read_timetable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 T = TypeVar("T")
+PodName = tuple[str, str]  # with the namespace first
 
 # The fields of the cluster file that a lesson may set: none of them reaches the host.
 CLUSTER_FIELDS: Final = (
@@ -29,6 +32,7 @@ DEFAULT_SETTLE_S: Final = 5.0
 MAX_SETTLE_S: Final = 300.0
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _POD: Final = re.compile(r"([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*")
+_COMMAND_FIELDS: Final = ("kubectl", "node", "pod", "run")
 
 
 @dataclass(frozen=True)
@@ -38,7 +42,7 @@ class Command:
     # The place in the file, such as ``setup[0]``.
     where: str
     script: str
-    # Without either, the script starts with kubectl and runs on the first node.
+    # Without either or a check's probe, the script starts with kubectl and runs on the first node.
     node: str = ""
     pod: str = ""
     namespace: str = "default"
@@ -53,7 +57,29 @@ class Apply:
     objects: tuple[dict[str, Any], ...]
 
 
-Step = Command | Apply
+@dataclass(frozen=True)
+class FaultStep:
+    """Injects a fault or, without an entry, heals faults; ``arguments`` are the subcommand's."""
+
+    where: str
+    arguments: tuple[str, ...]
+    entry: Entry | None = None
+
+
+Step = Command | Apply | FaultStep
+
+
+@dataclass(frozen=True)
+class FreshPod:
+    """A pod that exists only during the checks: a probe, or a backend with its Service."""
+
+    where: str
+    is_backend: bool
+    node: str
+    namespace: str
+    labels: dict[str, str]
+    # The pod whose labels it gets; a backend also gets the containers and volumes.
+    like: str
 
 
 @dataclass(frozen=True)
@@ -65,6 +91,9 @@ class Check:
     exit_code: int
     # Text that the standard output must contain.
     output: str
+    probe: FreshPod | None  # runs the command
+    # Its log must have the request's token if ``exit_code`` is 0, and otherwise must not.
+    backend: FreshPod | PodName | None
 
 
 @dataclass(frozen=True)
@@ -104,7 +133,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
     texts = ("title", "scenario", "concept", "question", "look", "explanation")
     lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts")
     top = _fields(document, TOP, (*texts, "cluster", "settle", *lists))
-    cluster, machines = _cluster(top.get("cluster", {}))
+    cluster, spec = _cluster(top.get("cluster", {}))
     settle_s = top.seconds("settle", DEFAULT_SETTLE_S, 0)
     if settle_s > MAX_SETTLE_S:
         raise UsageError(f"settle: must be at most {MAX_SETTLE_S:g}s")
@@ -113,7 +142,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         return () if optional and name not in top else _list(top.get(name, None), name, read)
 
     def step(value: object, where: str) -> Step:
-        return _step(value, where, machines)
+        return _step(value, where, spec)
 
     return Lesson(
         title=" ".join(_required(top, "title").split()),
@@ -124,7 +153,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         cluster=cluster,
         setup=items("setup", step, optional=True),
         fault=items("fault", step),
-        checks=items("checks", lambda value, where: _check(value, where, machines)),
+        checks=items("checks", lambda value, where: _check(value, where, spec)),
         settle_s=settle_s,
         hints=items("hints", _text),
         solution=items("solution", step),
@@ -171,8 +200,8 @@ def _list(value: object, where: str, read: Callable[[object, str], T]) -> tuple[
     return tuple(read(item, f"{where}[{index}]") for index, item in enumerate(value))
 
 
-def _cluster(value: Any) -> tuple[str, list[str]]:
-    """The text of the cluster file, and the names of its machines."""
+def _cluster(value: Any) -> tuple[str, ClusterSpec]:
+    """The text of the cluster file, and its contents."""
     fields = _fields(value, "cluster", CLUSTER_FIELDS)
     # The long forms of these can open ports on the host or connect to it.
     fields.number("nodes", 3, 1, MAX_MACHINES)
@@ -189,15 +218,24 @@ def _cluster(value: Any) -> tuple[str, list[str]]:
                 f"cluster: a lesson has at most {MAX_MACHINES} {kind}, but this one has "
                 f"{len(machines)}; use fewer or smaller racks, or fewer routers"
             )
-    return text, [machine.name for machine in spec.machines]
+    return text, spec
 
 
-def _step(value: object, where: str, machines: Sequence[str]) -> Step:
-    fields = _fields(value, where, ("apply", "kubectl", "node", "pod", "run"))
-    if "apply" not in fields:
-        return _command(fields, where, machines)
-    if others := [name for name in fields.names() if name != "apply"]:
-        raise UsageError(f"{where}: apply cannot be combined with {others[0]}; use two steps")
+def _step(value: object, where: str, spec: ClusterSpec) -> Step:
+    if isinstance(value, dict) and not KINDS.keys().isdisjoint(value):
+        return _inject(value, where)
+    fields = _fields(value, where, ("apply", *_COMMAND_FIELDS, *KINDS, "heal"))
+    key = next((name for name in ("apply", "heal") if name in fields), "")
+    if not key:
+        return _command(fields, where, spec)
+    if others := [name for name in fields.names() if name != key]:
+        raise UsageError(f"{where}: {key} cannot be combined with {others[0]}; use two steps")
+    if key == "heal":
+        names = fields.get("heal", None)
+        places = _list(names if isinstance(names, list) else [names], f"{where}.heal", _text)
+        if len(places) > 2:
+            raise UsageError(f"{where}.heal: expected 'all', one name, or the two sides of a link")
+        return FaultStep(where, () if places == ("all",) else places)
     text = _required(fields, "apply")
     try:
         objects = tuple(each for each in load_yaml(text) if each is not None)
@@ -211,30 +249,74 @@ def _step(value: object, where: str, machines: Sequence[str]) -> Step:
     return Apply(where, text, objects)
 
 
-def _command(fields: Fields, where: str, machines: Sequence[str]) -> Command:
-    given = {name for name in ("kubectl", "node", "pod", "run") if name in fields}
+def _inject(value: dict[Any, Any], where: str) -> FaultStep:
+    if "at" in value or "for" in value:
+        raise UsageError(f"{where}: remove 'at' and 'for'; a step's fault lasts until a heal step")
+    try:
+        (entry,) = read_timetable([value])
+    except UsageError as error:
+        message = str(error).removeprefix("schedule[0]")
+        raise UsageError(where + re.sub(r"(?<=available: )at(, for)?(, )?", "", message)) from None
+    given = {name.replace("_", "-"): value[name] for name in entry.options if value[name]}
+    nodes = [given.pop("nodes")] if "nodes" in given else []
+    flags = (f"--{name}" if each is True else f"--{name}={each}" for name, each in given.items())
+    return FaultStep(where, (*entry.places, *nodes, *flags), entry)
+
+
+def _pod_name(fields: Fields, field: str) -> PodName:
+    if not _POD.fullmatch(name := _required(fields, field)):
+        raise UsageError(f"{fields.path(field)}: expected NAME or NAMESPACE/NAME, got {name!r}")
+    namespace, _, pod = name.rpartition("/")
+    return namespace or "default", pod
+
+
+def _command(fields: Fields, where: str, spec: ClusterSpec) -> Command:
+    given = {name for name in (*_COMMAND_FIELDS, "probe") if name in fields}
+    if given == {"probe", "run"}:
+        return Command(where, _required(fields, "run"))
     if given == {"kubectl"}:
         arguments = _required(fields, "kubectl").removeprefix("kubectl ")
         return Command(where, f"kubectl {arguments}")
     if given == {"node", "run"}:
-        node = fields.choice("node", "", tuple(machines))
+        node = fields.choice("node", "", tuple(each.name for each in spec.machines))
         return Command(where, _required(fields, "run"), node=node)
     if given == {"pod", "run"}:
-        if not _POD.fullmatch(name := _required(fields, "pod")):
-            raise UsageError(f"{where}.pod: expected NAME or NAMESPACE/NAME, got {name!r}")
-        namespace, _, pod = name.rpartition("/")
-        return Command(where, _required(fields, "run"), pod=pod, namespace=namespace or "default")
+        namespace, pod = _pod_name(fields, "pod")
+        return Command(where, _required(fields, "run"), pod=pod, namespace=namespace)
     raise UsageError(
-        f"{where}: expected 'node' with 'run', 'pod' with 'run', or 'kubectl' alone; commands run "
-        "only in the cluster"
+        f"{where}: expected 'node' with 'run', 'pod' with 'run', or 'kubectl' alone (in a check, "
+        "also 'probe' with 'run'); commands run only in the cluster"
     )
 
 
-def _check(value: object, where: str, machines: Sequence[str]) -> Check:
-    fields = _fields(value, where, ("goal", "kubectl", "node", "pod", "run", "exitCode", "output"))
+def _fresh_pod(check: Fields, role: str, spec: ClusterSpec) -> FreshPod:
+    where = check.path(role)
+    fields = _fields(check.get(role, None), where, ("node", "namespace", "labels", "like"))
+    nodes = tuple(each.name for each in spec.nodes)
+    node, namespace = fields.choice("node", nodes[0], nodes), fields.text("namespace", "default")
+    for name in ("namespace", "like"):
+        if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", value := fields.text(name, "default")):
+            raise UsageError(f"{fields.path(name)}: expected a name, got {value!r}")
+    given = Fields(fields.get("labels", None), fields.path("labels"))
+    labels = {name: given.text(name, "") for name in given.names()}
+    return FreshPod(where, role == "backend", node, namespace, labels, _optional(fields, "like"))
+
+
+def _check(value: object, where: str, spec: ClusterSpec) -> Check:
+    known = ("goal", *_COMMAND_FIELDS, "probe", "backend", "exitCode", "output")
+    fields = _fields(value, where, known)
+    command = _command(fields, where, spec)
+    backend: FreshPod | PodName | None = None
+    if "backend" in fields:
+        is_name = isinstance(fields.get("backend", None), str)
+        backend = _pod_name(fields, "backend") if is_name else _fresh_pod(fields, "backend", spec)
+        if not re.search(r"\$\{?TOKEN\b", command.script):
+            raise UsageError(f"{where}: the backend must log $TOKEN; request http://web/?$TOKEN")
     return Check(
         " ".join(_required(fields, "goal").split()),
-        _command(fields, where, machines),
+        command,
         fields.number("exitCode", 0, 0, 255),
         _optional(fields, "output"),
+        _fresh_pod(fields, "probe", spec) if "probe" in fields else None,
+        backend,
     )

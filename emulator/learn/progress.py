@@ -6,16 +6,12 @@ The file also marks the cluster as a lesson's: ``podwire learn`` changes no clus
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING
+from dataclasses import asdict, dataclass, field
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @dataclass
@@ -28,15 +24,17 @@ class Progress:
     is_prepared: bool = False
     hints_shown: int = 0
     is_solved: bool = False
+    # The kind and name of each object that the learner was given, by its UID.
+    objects: dict[str, str] = field(default_factory=dict)
 
     def save(self, cluster: str) -> None:
         """Store it in the directory of ``cluster``."""
-        replace_file(_path(cluster), json.dumps(asdict(self)).encode())
+        replace_file(cluster_directory(cluster) / LESSON, json.dumps(asdict(self)).encode())
 
 
 def load(cluster: str) -> Progress | None:
     """The progress in a cluster; None if there is no such cluster, or it is not a lesson's."""
-    path = _path(cluster)
+    path = cluster_directory(cluster) / LESSON
     try:
         return Progress(**json.loads(path.read_bytes()))
     except (FileNotFoundError, NotADirectoryError):
@@ -45,7 +43,3 @@ def load(cluster: str) -> Progress | None:
         raise UsageError(
             f"{path}: {error}; remove the cluster with 'podwire down --name {cluster}'"
         ) from None
-
-
-def _path(cluster: str) -> Path:
-    return cluster_directory(cluster) / LESSON

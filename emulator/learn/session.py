@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import random
 import tempfile
 from typing import TYPE_CHECKING
 
@@ -10,12 +12,14 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.exercise import exercise_on
+from podwire.emulator.learn.exercise import Exercise, unmet
 from podwire.emulator.learn.progress import Progress
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.backends.subcommands import run_podwire_now
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
     from podwire.emulator.learn.exercise import Result
     from podwire.emulator.learn.lesson import Lesson
 
@@ -44,8 +48,8 @@ def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
         run_podwire_now("up", f"--name={cluster}", "--detach", "--only-new", file.name)
     try:
         Progress(name, source).save(cluster)
-        asyncio.run(_prepare(cluster, lesson, name))
-        Progress(name, source, is_prepared=True).save(cluster)
+        objects = asyncio.run(_prepare(cluster, lesson, name))
+        Progress(name, source, is_prepared=True, objects=objects).save(cluster)
     except BaseException:
         remove(cluster)
         raise
@@ -56,21 +60,26 @@ def remove(cluster: str) -> None:
     run_podwire_now("down", f"--name={cluster}")
 
 
-async def check(cluster: str, lesson: Lesson) -> list[Result]:
-    """Run the lesson's checks."""
-    async with exercise_on(lesson, await _machines(cluster)) as exercise:
-        return await exercise.check()
+async def check(cluster: str, lesson: Lesson, given: dict[str, str]) -> tuple[list[Result], str]:
+    """Run the checks; if one fails, also name the ``given`` objects that are gone or replaced."""
+    async with _exercise(cluster, lesson) as exercise:
+        results = await exercise.check()
+        now = await exercise.inventory() if unmet(results) else {}
+    return results, ", ".join(name for uid, name in given.items() if now and uid not in now)
 
 
-async def _prepare(cluster: str, lesson: Lesson, name: str) -> None:
-    async with exercise_on(lesson, await _machines(cluster)) as exercise:
+async def _prepare(cluster: str, lesson: Lesson, name: str) -> dict[str, str]:
+    async with _exercise(cluster, lesson) as exercise:
         try:
             await exercise.prepare()
         except PodwireError as error:
             raise PodwireError(f"{name}: {error}") from None
+        return await exercise.inventory()
 
 
-async def _machines(cluster: str) -> _Running:
+@contextlib.asynccontextmanager
+async def _exercise(cluster: str, lesson: Lesson) -> AsyncGenerator[Exercise]:
     machines = _Running(cluster, ())
     await machines.start()
-    return machines
+    async with machines.client() as api:
+        yield Exercise(lesson, machines, api, random.SystemRandom())

@@ -12,7 +12,7 @@ from podwire.emulator.base.commands import Command, selected_cluster
 from podwire.emulator.base.fault_kinds import KINDS, names_of
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.lesson import Apply
+from podwire.emulator.learn.lesson import Apply, FaultStep
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -90,6 +90,9 @@ def _command_line(step: Step, cluster: str) -> str:
         while end in step.text:
             end += "_"
         return f"kubectl apply -f - <<'{end}'\n{step.text}\n{end}"
+    if isinstance(step, FaultStep):
+        subcommand = step.entry.kind.name if step.entry else "heal"
+        return str(Command(f"podwire {subcommand}", step.arguments, cluster))
     if not (step.node or step.pod):
         return step.script
     is_plain = _PLAIN_COMMAND.fullmatch(step.script)

@@ -4,44 +4,55 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import random
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.learn.exercise import describe, exercise_on, unmet
+from podwire.emulator.learn.exercise import CONVERGENCE_S, Exercise, describe, unmet
+from podwire.emulator.learn.lesson import Command
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable
 
-    from podwire.emulator.learn.exercise import Exercise
-    from podwire.emulator.learn.lesson import Lesson, Step
+    from podwire.emulator.learn.lesson import Lesson
 
 # How long the fault must last by itself.
 LESSON_MINUTES: Final = 10
+# Outside the system's namespaces: replaces the pods, or lets their controllers do it.
+_RECREATE_PODS: Final = """kubectl get pods -A --no-headers --field-selector=status.phase=Running \\
+-o custom-columns=:.metadata.namespace,:.metadata.name,:.metadata.ownerReferences |
+while read ns pod owner; do case $ns/$owner in kube-*) ;;
+  */'<none>') kubectl get pod -n $ns $pod -o yaml | kubectl replace --force --grace-period=0 -f - ;;
+  *) kubectl delete pod -n $ns $pod --now ;;
+esac; done"""
 
 
-def verify(lesson: Lesson, report: Callable[[str], None]) -> None:
+def verify(lesson: Lesson, report: Callable[..., None]) -> None:
     """Report each property that the lesson has; raises PodwireError for the first it lacks."""
     # A simulation holds only one cluster.  Daemons' timers can make a solution work only early or
     # only late.
     simulate(lambda _: _solve_immediately(lesson, report), seed=0)
     simulate(lambda _: _solve_later(lesson, report), seed=0)
     for index in range(len(lesson.shortcuts)):
-        _verify_shortcut(lesson, index, report)
+        simulate(functools.partial(_reject, lesson, index, report), seed=0)
 
 
-def _verify_shortcut(lesson: Lesson, index: int, report: Callable[[str], None]) -> None:
-    steps = lesson.shortcuts[index]
-    simulate(lambda _: _reject(lesson, f"shortcuts[{index}]", steps, report), seed=0)
-
-
-async def _solve_immediately(lesson: Lesson, report: Callable[[str], None]) -> None:
+async def _solve_immediately(lesson: Lesson, report: Callable[..., None]) -> None:
     async with _broken_cluster(lesson) as exercise:
         report("the checks pass after the setup and fail after the fault")
         await _solve(lesson, exercise)
         report("the checks pass after the solution")
+        await exercise.perform([Command("recreating the pods", _RECREATE_PODS)])
+        if not (failed := describe(await exercise.check(CONVERGENCE_S))):
+            return report("the checks still pass after the pods are recreated")
+        message = f"solution: the checks fail after the pods are recreated ({failed})"
+        if any(check.probe or check.backend for check in lesson.checks):
+            raise PodwireError(f"{message}; keep no state in a running pod or for its address")
+        return report(message, "note")  # lessons of earlier releases stay valid
 
 
 async def _solve_later(lesson: Lesson, report: Callable[[str], None]) -> None:
@@ -65,11 +76,10 @@ async def _solve(lesson: Lesson, exercise: Exercise) -> None:
         )
 
 
-async def _reject(
-    lesson: Lesson, where: str, steps: Sequence[Step], report: Callable[[str], None]
-) -> None:
+async def _reject(lesson: Lesson, index: int, report: Callable[[str], None], _: object) -> None:
+    where = f"shortcuts[{index}]"
     async with _broken_cluster(lesson) as exercise:
-        await exercise.perform(steps)
+        await exercise.perform(lesson.shortcuts[index])
         if not (failed := unmet(await exercise.check())):
             raise PodwireError(f"{where}: all checks pass; add a check that rejects this shortcut")
         report(f"{where} is rejected by {', '.join(each.check.command.where for each in failed)}")
@@ -80,7 +90,8 @@ async def _broken_cluster(lesson: Lesson) -> AsyncGenerator[Exercise]:
     machines = Simulated(load_spec(lesson.cluster))
     await machines.start()
     try:
-        async with exercise_on(lesson, machines) as exercise:
+        async with machines.client() as api:
+            exercise = Exercise(lesson, machines, api, random.Random(0))
             await exercise.prepare()
             yield exercise
     finally:

@@ -42,7 +42,7 @@ CAUSES = {
 
 async def check_last_hint(lesson: Lesson, exercise: Exercise, cause: str) -> None:
     """Do what the last hint suggests on the broken cluster."""
-    machines, api = exercise._machines, exercise._objects.client
+    machines, api = exercise._machines, exercise._api
     ((version, source, target),) = re.findall(r"trace (?:-(6) )?(\S+) (\S+)", lesson.hints[-1])
     findings, _ = await settled_findings(api, machines.status, machines.transport)
     traced = await machines.trace(api, "default", source, target, False, False, int(version or 0))
@@ -67,8 +67,8 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
     monkeypatch.setattr(verification, "_solve", diagnose_and_solve)
     monkeypatch.setattr(verification, "LESSON_MINUTES", SHORT_MINUTES.get(name, FAULT_MINUTES))
     verification.verify(lesson, lines.append)
-    assert lines[1] == "the checks pass after the solution"
-    assert len(lines) == 3 + len(lesson.shortcuts)
+    assert lines[2] == "the checks still pass after the pods are recreated"
+    assert len(lines) == 4 + len(lesson.shortcuts)
 
 
 @pytest.mark.parametrize(
@@ -76,6 +76,7 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
     [
         ({"fault": [{"node": "node-0", "run": "false"}]}, r"fault\[0\]: exit code 1"),
         ({"solution": [{"kubectl": "delete pod client"}]}, "solution: .* cannot be tested"),
+        ({"solution": [{"heal": "all"}]}, r"solution\[0\]: no such fault is active"),
         (
             {"shortcuts": [[{"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1"}]]},
             r"shortcuts\[0\]: all checks pass",

@@ -25,6 +25,10 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "lesson"
 
 
+def check(**fields: Any) -> dict[str, Any]:
+    return {"checks": [{"goal": "x", "run": "true", **fields}]}
+
+
 def test_every_built_in_lesson_is_listed_and_documented() -> None:
     assert {*catalog.DIRECTORY.iterdir()} == {*catalog.FILES.values()}
     names = "overlay services dns policies bgp gossip mtu conntrack uplink interface ipv6"
@@ -56,6 +60,26 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ({"fault": [{"pod": "a/b/c", "run": "true"}]}, "fault[0].pod: expected NAME or"),
         ({"setup": [{"apply": "web.yaml"}]}, "setup[0].apply: expected Kubernetes objects"),
         ({"setup": [{"apply": "kind: Pod", "run": "x"}]}, "setup[0]: apply cannot be combined"),
+        ({"fault": [{"probe": {}, "run": "true"}]}, "fault[0].probe: unknown field"),
+        ({"fault": [{"cutt": "node-0"}]}, "fault[0].cutt: unknown field"),
+        ({"fault": [{"cut": "node-0", "for": "5s"}]}, "fault[0]: remove 'at' and 'for'"),
+        ({"fault": [{"cut": ["a", "b", "c"]}]}, "fault[0].cut: expected one or two names"),
+        (
+            {"fault": [{"hang": "a", "run": "x"}]},
+            "fault[0]: hang has no field 'run' (available: na",
+        ),
+        ({"fault": [{"impair": "node-0", "loss": "much"}]}, "fault[0]: loss must be a number"),
+        ({"solution": [{"heal": ["a", "b", "c"]}]}, "solution[0].heal: expected 'all', one name"),
+        ({"solution": [{"heal": "a", "run": "x"}]}, "solution[0]: heal cannot be combined"),
+        (check(probe={}, pod="client"), "checks[0]: expected 'node' with 'run'"),
+        (check(probe="client"), "checks[0].probe: expected a mapping"),
+        (check(probe={"node": "host"}), "checks[0].probe.node: 'host' is not one of node-0"),
+        (check(probe={"labels": {"a": 1}}), "checks[0].probe.labels.a: expected a string"),
+        (check(probe={"namespace": "a/b"}), "checks[0].probe.namespace: expected a name"),
+        (check(probe={"like": "a/b"}), "checks[0].probe.like: expected a name"),
+        (check(probe={}, backend={"image": "x"}), "checks[0].backend.image: unknown field"),
+        (check(probe={}, backend="a/b/c"), "checks[0].backend: expected NAME or"),
+        (check(probe={}, backend="web"), "checks[0]: the backend must log $TOKEN"),
         ({"shortcuts": [{"kubectl": "x"}]}, "shortcuts[0]: expected a list"),
         ({"cluster": {"images": {"source": "local"}}}, "cluster.images: unknown field"),
         ({"cluster": {"nodes": [{"ports": ["8080:30080"]}]}}, "cluster.nodes: expected a number"),
@@ -79,6 +103,25 @@ def test_a_script_stays_one_argument_in_the_solution() -> None:
     lesson = parse(example_with(solution=[{"pod": "shop/db", "run": script}]), "")
     words = ["kubectl", "exec", "-n", "shop", "db", "--", "sh", "-ec", script]
     assert shlex.split(text.solution(lesson, "lesson")) == words
+
+
+@pytest.mark.parametrize(
+    ("step", "command"),
+    [
+        ({"heal": "all"}, "heal"),
+        ({"heal": ["node-0", "app in (a)"]}, "heal node-0 'app in (a)'"),
+        ({"cut": ["a", "b"], "one_way": True}, "cut a b --one-way"),
+        ({"impair": "a", "delay": "1s", "one_way": False}, "impair a --delay=1s"),
+        ({"slow": "web", "one": True, "namespace": "x"}, "slow web --namespace=x --one"),
+        (
+            {"incident": "dns-race", "probability": "5%", "nodes": "node-0,node-1"},
+            "incident dns-race node-0,node-1 --probability=5%",
+        ),
+    ],
+)
+def test_a_fault_is_printed_as_its_subcommand(step: dict[str, Any], command: str) -> None:
+    printed = text.solution(parse(example_with(solution=[step]), ""), "lesson")
+    assert printed.replace(" --name lesson", "") == f"podwire {command}"
 
 
 def test_hints_come_one_by_one(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,0 +1,166 @@
+"""Fresh pods, backends and faults in lessons."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import yaml
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.learn import catalog, verification
+from podwire.emulator.learn.exercise import describe
+from podwire.emulator.learn.lesson import parse
+from podwire.emulator.net.sim.world import simulate
+from tests.support.lessons import EXAMPLE, example_with
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.emulator.learn.exercise import Exercise
+
+REPAIR = {"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1"}
+FAULTS: dict[str, dict[str, Any]] = {
+    "cut": {"cut": ["node-0", "node-1"]},
+    "impair": {"impair": ["client", "web"], "delay": "3s"},
+    "crash": {"crash": "web"},
+    "poweroff": {"poweroff": "node-1"},
+    "hang": {"hang": "dns"},
+    "slow": {"slow": "web", "delay": "30s"},
+    "incident": {"incident": "vxlan-checksum", "nodes": "node-0"},
+    "reset": {"reset": ["client", "web"]},
+}
+
+
+def on_broken_cluster(source: str, scenario: Callable[[Exercise], Awaitable[None]]) -> None:
+    async def main(_: object) -> None:
+        async with verification._broken_cluster(parse(source, "mine.yaml")) as exercise:
+            await scenario(exercise)
+
+    simulate(main)
+
+
+async def perform(exercise: Exercise, *steps: dict[str, Any]) -> None:
+    await exercise.perform(parse(example_with(solution=[*steps]), "").solution)
+
+
+async def names(exercise: Exercise) -> set[str]:
+    lists = [await exercise._api.list(kind, "default") for kind in (PODS, SERVICES)]
+    return {f"{obj['kind']}/{obj['metadata']['name']}" for each in lists for obj in each.items}
+
+
+def test_every_kind_of_fault_can_be_injected_and_healed() -> None:
+    async def scenario(exercise: Exercise) -> None:
+        await perform(exercise, REPAIR)
+        for name, kind in KINDS.items():
+            await perform(exercise, FAULTS[name])
+            active = (await exercise._machines.injector(exercise._api)).faults()
+            assert len(active) == kind.lasts, name
+            if name in ("cut", "poweroff"):
+                assert describe(await exercise.check()), name
+            if kind.lasts:
+                await perform(exercise, {"heal": FAULTS[name][name]})
+        assert describe(await exercise.check(120)) == ""
+
+    on_broken_cluster(EXAMPLE, scenario)
+
+
+def test_fresh_pods_differ_each_time_and_are_removed_whenever_a_check_is_cancelled() -> None:
+    async def scenario(exercise: Exercise) -> None:
+        await perform(exercise, REPAIR)
+        before, seen = await names(exercise), set[str]()
+        for pods_and_services in (1, 2, 3):
+            checking = asyncio.create_task(exercise.check())
+            while len(fresh := await names(exercise) - before) < pods_and_services:
+                assert not checking.done()
+            assert seen.isdisjoint(fresh)
+            seen |= fresh
+            checking.cancel()
+            await asyncio.wait([checking])
+            await asyncio.sleep(1)  # for a request that is still under way
+            assert await names(exercise) == before
+        assert describe(await exercise.check()) == ""
+        assert await names(exercise) == before
+
+    on_broken_cluster(EXAMPLE, scenario)
+
+
+def test_a_request_that_must_fail_has_to_be_sent_and_blocked() -> None:
+    blocked = {
+        "goal": "x",
+        "probe": {"namespace": "guests"},
+        "backend": "web",
+        "run": "curl -m 2 http://$BACKEND/?$TOKEN || exit 28; exit 28",
+        "exitCode": 28,
+    }
+    setup = [
+        *yaml.safe_load(EXAMPLE)["setup"],
+        {"kubectl": "create namespace guests"},
+        {"cut": ["node-0", "node-1"]},
+    ]
+
+    async def scenario(exercise: Exercise) -> None:
+        assert describe(await exercise.check()) == "checks[0]: the request reached the pod web"
+        await perform(exercise, {"cut": ["node-0", "node-1"]})
+        assert describe(await exercise.check()) == ""
+        await perform(exercise, {"kubectl": "delete namespace guests"})
+        assert "cannot be tested" in describe(await exercise.check())
+
+    source = example_with(setup=setup, fault=[{"heal": "all"}], checks=[blocked])
+    on_broken_cluster(source, scenario)
+
+
+@pytest.mark.parametrize("has_backend", [True, False])
+def test_state_that_a_recreated_pod_loses_is_reported(
+    has_backend: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(verification, "CONVERGENCE_S", 5)
+    setup = [
+        *yaml.safe_load(EXAMPLE)["setup"],
+        {"kubectl": "wait --for=condition=Ready pod --all"},
+        {"pod": "web", "run": "echo x > /usr/share/nginx/html/file"},
+    ]
+    check = {"goal": "x", "pod": "client", "run": "curl -fsS -m 2 http://web/file?$TOKEN"}
+    check |= {"backend": "web"} if has_backend else {}
+    lesson, reports = parse(example_with(setup=setup, checks=[check]), ""), list[tuple[str, ...]]()
+
+    def verify() -> None:
+        simulate(
+            lambda _: verification._solve_immediately(lesson, lambda *row: reports.append(row))
+        )
+
+    if has_backend:
+        with pytest.raises(PodwireError, match=r"after the pods are recreated .*404"):
+            verify()
+    else:
+        verify()
+        assert "404" in reports[-1][0]
+        assert reports[-1][1] == "note"
+
+
+OTHER_POLICY = '{"spec":{"ingress":[{"from":[{"podSelector":{"matchLabels":{"role":"a"}}}]}]}}'
+CLAMP = "iptables -t mangle -I FORWARD -p tcp --tcp-flags SYN,RST SYN -j TCPMSS --set-mss 1260"
+
+
+@pytest.mark.parametrize(
+    ("name", "steps"),
+    [
+        ("mtu", [{"node": "node-1", "run": CLAMP}]),
+        (
+            "policies",
+            [
+                {"kubectl": "label pod client role=a"},
+                {"kubectl": f"patch netpol protect-web --type=merge -p '{OTHER_POLICY}'"},
+            ],
+        ),
+    ],
+)
+def test_another_valid_repair_passes(name: str, steps: list[dict[str, Any]]) -> None:
+    async def scenario(exercise: Exercise) -> None:
+        await perform(exercise, *steps)
+        assert describe(await exercise.check()) == ""
+
+    on_broken_cluster(catalog.read_source(name), scenario)
