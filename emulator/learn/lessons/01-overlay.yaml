@@ -51,8 +51,20 @@ fault:
 checks:
 - goal: client gets the page of the Service web.
   pod: client
-  run: curl -sS -m 2 http://10.3.0.80
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-0 reaches a new pod on node-1.
+  probe: {node: node-0}
+  backend: {node: node-1}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
+- goal: The packets for node-1's pods still use the overlay.
+  node: node-0
+  backend: {node: node-1}
+  run: |
+    ip route get $BACKEND | grep -q flannel.1 ||
+      { echo "node-0 routes them around the tunnel" >&2; exit 1; }
+    curl -sS -m 2 http://$BACKEND/?$TOKEN
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -77,6 +89,31 @@ hints:
 solution:
 - node: node-1
   run: iptables -I HARDENING -p udp --dport 8472 -j ACCEPT
+shortcuts:
+# A stand-in on client's node takes web's label.
+- - kubectl: label pod web app-
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: near, labels: {app: web}}
+      spec: {nodeName: node-0, containers: [{name: main, image: nginx}]}
+# web uses its node's network.
+- - kubectl: delete pod web --now
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: web, labels: {app: web}}
+      spec: {nodeName: node-1, hostNetwork: true, containers: [{name: main, image: nginx}]}
+# Routes for the two pods bypass the tunnel.
+- - node: node-0
+    run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 172.17.4.202
+  - node: node-1
+    run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 172.17.4.201
+# Routes for all pods bypass the tunnel.
+- - node: node-0
+    run: ip route add $(ip route | awk '/flannel.1/ {print $3}')/25 via 172.17.4.202
+  - node: node-1
+    run: ip route add $(ip route | awk '/flannel.1/ {print $3}')/25 via 172.17.4.201
 explanation: |
   node-1's firewall dropped a range of UDP ports that included 8472, the port of
   flannel's VXLAN. Ping and the kubelet do not use the tunnel, so the node looked

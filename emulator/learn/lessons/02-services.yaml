@@ -46,10 +46,15 @@ checks:
   pod: client
   run: curl -sS -m 2 http://web
   output: Welcome to nginx
-- goal: The Service still answers at its address, 10.3.0.80.
-  pod: client
-  run: curl -sS -m 2 http://10.3.0.80
-  output: Welcome to nginx
+# The replica of the next check gets half of the requests.
+- goal: New pods reach the pod web at the Service's address, 10.3.0.80.
+  probe: {node: node-1}
+  backend: web
+  run: for i in $(seq 12); do curl -fsS -m 2 -o /dev/null http://10.3.0.80/?$TOKEN; done
+- goal: The Service also finds a new replica of web.
+  probe: {node: node-0}
+  backend: {node: node-0, like: web}
+  run: for i in $(seq 12); do curl -fsS -m 2 -o /dev/null http://web/?$TOKEN; done
 hints:
 - |
   Request the pod's own address with curl. If that works, the network is fine.
@@ -73,6 +78,25 @@ solution:
 - kubectl: >-
     patch service web --type=merge
     -p '{"spec":{"selector":{"app":"web"},"ports":[{"port":80,"targetPort":80}]}}'
+shortcuts:
+# A stand-in matches the wrong selector.
+- - kubectl: run other --image=nginx -l app=website
+  - kubectl: patch service web -p '{"spec":{"ports":[{"port":80,"targetPort":80}]}}'
+# A manual EndpointSlice has web's current address.
+- - kubectl: |
+      apply -f - <<EOF
+      apiVersion: discovery.k8s.io/v1
+      kind: EndpointSlice
+      metadata: {name: manual, labels: {kubernetes.io/service-name: web}}
+      addressType: IPv4
+      ports: [{name: "", port: 80}]
+      endpoints: [{addresses: [$(kubectl get pod web -o jsonpath='{.status.podIP}')]}]
+      EOF
+# A rule on client's node replaces the Service.
+- - node: node-0
+    run: |
+      web=$(kubectl get pod web -o jsonpath='{.status.podIP}')
+      iptables -t nat -I PREROUTING -d 10.3.0.80 -j DNAT --to-destination $web
 explanation: |
   Two mistakes had the same symptom. The selector app=website matched no pod, and
   kube-proxy rejects connections to a Service without endpoints. Behind that, the

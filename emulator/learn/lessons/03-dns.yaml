@@ -52,12 +52,17 @@ fault:
 checks:
 - goal: client gets the page at http://web.
   pod: client
-  run: curl -sS -m 2 http://web
+  backend: web
+  run: curl -sS -m 2 http://web/?$TOKEN
   output: Welcome to nginx
 - goal: Cluster DNS resolves the standard names of other Services too.
-  pod: client
+  probe: {node: node-0}
   run: dig +short +time=2 +tries=1 @10.3.0.10 kubernetes.default.svc.cluster.local
   output: 10.3.0.1
+- goal: A new pod finds a new Service by its name.
+  probe: {node: node-1}
+  backend: {node: node-0}
+  run: curl -sS -m 2 http://$SERVICE/?$TOKEN
 settle: 10s
 hints:
 - |
@@ -83,8 +88,21 @@ solution:
 - kubectl: -n kube-system rollout restart deployment coredns
 - kubectl: -n kube-system rollout status deployment coredns
 shortcuts:
+# Only client learns the name.
 - - pod: client
     run: echo 10.3.0.80 web >> /etc/hosts
+# Only client searches the other domain.
+- - pod: client
+    run: printf 'nameserver 10.3.0.10\nsearch default.svc.corp.local\n' > /etc/resolv.conf
+# CoreDNS translates only the names that exist today.
+- - node: node-0
+    run: |
+      rule='rewrite name NAME.default.svc.cluster.local NAME.default.svc.corp.local'
+      kubectl -n kube-system get configmap coredns -o yaml |
+        sed "s/^\( *\)errors$/&\n\1${rule//NAME/web}\n\1${rule//NAME/kubernetes}/" |
+        kubectl replace -f -
+  - kubectl: -n kube-system rollout restart deployment coredns
+  - kubectl: -n kube-system rollout status deployment coredns
 explanation: |
   The Corefile made CoreDNS serve Services under corp.local, while the kubelets still
   told pods to search cluster.local. CoreDNS was healthy, but treated every name that

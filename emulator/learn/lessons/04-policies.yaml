@@ -7,7 +7,7 @@ concept: |
   only what a rule of some policy allows, and a rule matches only if both the source
   and the port match. The pod network enforces this: Calico writes iptables rules for
   each pod's interface. They drop packets silently, so clients see a timeout.
-question: Why does the rule not match? Let client in, and keep intruder out.
+question: Why does the rule not match? Let client in, and keep all others out.
 look: |
   kubectl exec client -- curl -sS -m 2 http://web:8080
   kubectl describe networkpolicy protect-web
@@ -52,6 +52,7 @@ setup:
       ingress:
       - from: [{podSelector: {matchLabels: {app: client}}}]
         ports: [{port: 80}]
+- kubectl: create namespace guests
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
 fault:
 - kubectl: >-
@@ -60,16 +61,42 @@ fault:
 checks:
 - goal: client gets the page at http://web:8080.
   pod: client
-  run: curl -sS -m 2 http://web:8080
+  backend: web
+  run: curl -sS -m 2 http://web:8080/?$TOKEN
   output: Welcome to nginx
+- goal: So does a new pod with client's labels.
+  probe: {node: node-1, like: client}
+  backend: web
+  run: curl -sS -m 2 http://web:8080/?$TOKEN
 - goal: Connections from intruder to web are still dropped.
   pod: intruder
-  run: curl -sS -m 2 http://10.3.0.80:8080
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
-- goal: So are connections from other nodes, so web itself is protected.
+- goal: So are those from any other pod on node-0.
+  probe: {node: node-0}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
+- goal: So are those from any other pod on node-1.
+  probe: {node: node-1}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
+- goal: So are those from a pod with the label app=client in another namespace.
+  probe: {node: node-0, namespace: guests, labels: {app: client}}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
+- goal: So are those from other nodes, so web itself is protected.
   node: node-0
-  run: curl -sS -m 2 http://10.3.0.80:8080
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
+- goal: Pods in other namespaces still reach each other.
+  probe: {node: node-0, namespace: guests}
+  backend: {node: node-1, namespace: guests}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 hints:
 - |
   Check the policy's three parts against the facts: the pods that it selects, the
@@ -92,7 +119,24 @@ solution:
     patch networkpolicy protect-web --type=json
     -p '[{"op":"replace","path":"/spec/ingress/0/ports/0/port","value":80}]'
 shortcuts:
+# Nothing protects web.
 - - kubectl: delete networkpolicy protect-web
+# The policy admits all pods but one.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
+      {"podSelector":{"matchExpressions":[{"key":"app","operator":"NotIn","values":["intruder"]}]}}
+      ]}]}}'
+# The policy admits all namespaces.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
+      {"podSelector":{"matchLabels":{"app":"client"}},"namespaceSelector":{}}
+      ]}]}}'
+# The policy admits client's current address.
+- - node: node-0
+    run: |
+      client=$(kubectl get pod client -o jsonpath='{.status.podIP}')
+      kubectl patch networkpolicy protect-web --type=merge \
+        -p '{"spec":{"ingress":[{"from":[{"ipBlock":{"cidr":"'$client'/32"}}]}]}}'
 explanation: |
   The policy allowed port 8080, the Service's port. kube-proxy rewrites the destination
   to the pod's address and port 80 before any policy sees the packet, so the rule never

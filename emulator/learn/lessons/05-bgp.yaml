@@ -48,11 +48,18 @@ fault:
 checks:
 - goal: client gets the page of the Service web.
   pod: client
-  run: curl -sS -m 2 http://10.3.0.80
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-0 reaches a new pod on node-1.
+  probe: {node: node-0}
+  backend: {node: node-1}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 - goal: node-0 learns routes from node-1, so future address blocks work too.
   node: node-0
-  run: birdc show protocols | grep -q Established
+  run: |
+    birdc show protocols | grep Established | grep -q 172_17_4_202 ||
+      { echo "node-0 learns no routes from node-1" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -82,6 +89,24 @@ solution:
   run: iptables -t raw -I PREROUTING -p tcp --sport 179 -j ACCEPT
 - node: node-0
   run: birdc restart all
+shortcuts:
+# web uses its node's network.
+- - kubectl: delete pod web --now
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: web, labels: {app: web}}
+      spec: {nodeName: node-1, hostNetwork: true, containers: [{name: main, image: nginx}]}
+# Static routes replace the learned ones.
+- - node: node-0
+    run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 172.17.4.202
+  - node: node-1
+    run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 172.17.4.201
+# The firewall admits only the handshake's first packet.
+- - node: node-1
+    run: iptables -t raw -I PREROUTING -p tcp --dport 179 --syn -j ACCEPT
+  - node: node-0
+    run: birdc restart all
 explanation: |
   node-1's firewall dropped a range of TCP ports that included BGP's 179. Without a
   session, the nodes had no routes to each other's pods. Follow such a chain back to its

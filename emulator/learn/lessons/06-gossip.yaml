@@ -51,12 +51,24 @@ fault:
 checks:
 - goal: client gets the page of the Service web.
   pod: client
-  run: curl -sS -m 2 http://10.3.0.80
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-2 reaches a new pod on node-1.
+  probe: {node: node-2}
+  backend: {node: node-1}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 - goal: node-0 considers node-1 alive.
   node: node-0
   run: serf members | grep node-1
   output: alive
+- goal: node-1 and each other member exchange both probes and state directly.
+  node: node-1
+  run: |
+    for node in node-0 node-2; do
+      nc -z -w 2 $node 7946 2>/dev/null || { echo "no state exchange with $node" >&2; exit 1; }
+    done
+    serf reachability >/dev/null || { echo "some members do not respond" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -87,6 +99,23 @@ solution:
   run: iptables -I LEGACY-APP -p tcp --dport 7946 -j ACCEPT
 - node: node-1
   run: serf join 172.17.4.201
+shortcuts:
+# Static routes replace the announced ones.
+- - node: node-0
+    run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 172.17.4.202
+  - node: node-1
+    run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 172.17.4.201
+# Only TCP is open: the fallback probes keep node-1 alive.
+- - node: node-1
+    run: |
+      iptables -I LEGACY-APP -p tcp --dport 7946 -j ACCEPT
+      serf join 172.17.4.201
+# Only node-0 is admitted, and relays for node-2.
+- - node: node-1
+    run: |
+      iptables -I LEGACY-APP -s 172.17.4.201 -j ACCEPT
+      iptables -I LEGACY-APP -d 172.17.4.201 -j ACCEPT
+      serf join 172.17.4.201
 explanation: |
   Rules for an old application dropped ports 7900 to 7999 on node-1, including gossip's
   7946. A failure detector cannot tell a dead node from an unreachable one, so each side

@@ -51,8 +51,19 @@ fault:
 checks:
 - goal: client downloads all 100,000 bytes of http://web/report.
   pod: client
-  run: curl -sS -m 3 -o /dev/null -w '%{size_download} bytes' http://web/report
+  backend: web
+  run: curl -sS -m 3 -o /dev/null -w '%{size_download} bytes' http://web/report?$TOKEN
   output: 100000 bytes
+- goal: So does a new pod on node-0.
+  probe: {node: node-0}
+  backend: web
+  run: curl -sS -m 3 -o /dev/null -w '%{size_download} bytes' http://web/report?$TOKEN
+  output: 100000 bytes
+- goal: A new pod on node-1 sends a large request to a new pod on node-0.
+  probe: {node: node-1}
+  backend: {node: node-0}
+  run: |
+    curl -sS -m 3 -H "Padding: $(printf %04000d 0)" http://$BACKEND/?$TOKEN
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -78,6 +89,28 @@ solution:
   run: ip link set flannel.1 mtu 1450
 - node: node-1
   run: iptables -D OUTPUT -p icmp --icmp-type destination-unreachable -j DROP
+shortcuts:
+# Only client has a smaller MTU.
+- - kubectl: delete pod client --now
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: client}
+      spec:
+        nodeName: node-0
+        containers:
+        - name: main
+          image: nicolaka/netshoot
+          command: [sh, -c, ip link set eth0 mtu 1300 && sleep infinity]
+          securityContext: {capabilities: {add: [NET_ADMIN]}}
+# Only connections to web have a smaller MSS.
+- - node: node-1
+    run: |
+      web=$(kubectl get pod web -o jsonpath='{.status.podIP}')
+      iptables -t mangle -I FORWARD -d $web -p tcp --syn -j TCPMSS --set-mss 1200
+# The report becomes small.
+- - pod: web
+    run: echo 100000 bytes > /usr/share/nginx/html/report
 explanation: |
   Two changes made a path MTU black hole. node-1's tunnel had an MTU of 1300, below the
   pods' 1450, and its firewall dropped the ICMP errors that report this. Handshakes and

@@ -44,7 +44,17 @@ fault:
 checks:
 - goal: client gets the page of the Service web ten times in a row.
   pod: client
-  run: for i in $(seq 10); do curl -fsS -m 2 -o /dev/null http://10.3.0.80; done
+  backend: web
+  run: for i in $(seq 10); do curl -fsS -m 2 -o /dev/null http://10.3.0.80/?$TOKEN; done
+- goal: A new pod on node-1 reaches a new Service.
+  probe: {node: node-1}
+  backend: {node: node-0}
+  run: curl -sS -m 2 http://$SERVICE/?$TOKEN
+- goal: node-1 could have 1,000 connections open together.
+  node: node-1
+  run: |
+    limit=$(sysctl -n net.netfilter.nf_conntrack_max)
+    [ $limit -eq 0 ] || [ $limit -ge 1000 ] || { echo "it would drop some" >&2; exit 1; }
 - goal: client still runs on node-1, and web on node-0.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-1 node-0
@@ -68,6 +78,20 @@ hints:
 solution:
 - node: node-1
   run: sysctl -w net.netfilter.nf_conntrack_max=131072
+shortcuts:
+# The table is emptied once.
+- - node: node-1
+    run: conntrack -F
+# The limit is just enough for the checks.
+- - node: node-1
+    run: sysctl -w net.netfilter.nf_conntrack_max=900
+# client moves to the healthy node.
+- - kubectl: delete pod client --now
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: client, labels: {app: client}}
+      spec: {nodeName: node-0, containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]}
 explanation: |
   The script set nf_conntrack_max to 1, as if it were a switch. It is the size of the
   table. When the table is full, the kernel drops the first packet of each new

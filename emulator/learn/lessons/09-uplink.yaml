@@ -46,14 +46,25 @@ fault:
 checks:
 - goal: client gets the page of the Service web.
   pod: client
-  run: curl -sS -m 2 http://10.3.0.80
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-0 reaches a new pod on node-1.
+  probe: {node: node-0}
+  backend: {node: node-1}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 - goal: tor-0 learns routes to rack-1 from both spines.
   node: tor-0
-  run: ip route show 172.20.1.0/24 proto bird | grep -c nexthop | grep -q 2
+  run: |
+    ip route show 172.20.1.0/24 | grep -c nexthop | grep -q 2 &&
+      birdc show route 172.20.1.0/24 | grep -c '\[spine' | grep -q 2 ||
+      { echo "it has learned fewer than two paths" >&2; exit 1; }
 - goal: tor-1 learns routes to rack-0 from both spines.
   node: tor-1
-  run: ip route show 172.20.0.0/24 proto bird | grep -c nexthop | grep -q 2
+  run: |
+    ip route show 172.20.0.0/24 | grep -c nexthop | grep -q 2 &&
+      birdc show route 172.20.0.0/24 | grep -c '\[spine' | grep -q 2 ||
+      { echo "it has learned fewer than two paths" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -83,8 +94,14 @@ solution:
 - node: spine-1
   run: ip link set eth1 up
 shortcuts:
+# One link restores the traffic, but not the redundancy.
 - - node: spine-1
     run: ip link set eth1 up
+# A route by hand replaces the second learned one.
+- - node: spine-1
+    run: ip link set eth1 up
+  - node: tor-0
+    run: ip route replace 172.20.1.0/24 proto bird nexthop via 172.23.1.0 nexthop via 172.20.0.11
 explanation: |
   tor-0's uplink to spine-0 had been down for a while, and ECMP hid that: all flows used
   spine-1. When spine-1's port to tor-1 was shut down too, each rack had one uplink left,

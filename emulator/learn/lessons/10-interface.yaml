@@ -53,11 +53,28 @@ fault:
 checks:
 - goal: client gets the page of the Service web.
   pod: client
-  run: curl -sS -m 2 http://10.3.0.80
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-0 reaches a new pod on node-1.
+  probe: {node: node-0}
+  backend: {node: node-1}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 - goal: The tunnel ends on the network between the nodes.
   node: node-0
-  run: bridge fdb show dev flannel.1 | grep -q 'dst 192.168.56.'
+  run: |
+    bridge fdb show dev flannel.1 | grep -q 'dst 192.168.56.' ||
+      { echo "node-0 sends the tunnel's packets elsewhere" >&2; exit 1; }
+- goal: flannel publishes these ends itself, so the repair survives its restart.
+  node: node-0
+  run: |
+    logs=$(for pod in $(kubectl -n kube-flannel get pods -o name); do
+      kubectl -n kube-flannel logs $pod
+    done)
+    for end in 192.168.56.11 192.168.56.12; do
+      echo "$logs" | grep -q "current node ($end)" ||
+        { echo "flannel has chosen another address on a node" >&2; exit 1; }
+    done
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -83,6 +100,21 @@ hints:
 solution:
 - kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE=eth1
 - kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
+shortcuts:
+# Routes for the two pods bypass the tunnel.
+- - node: node-0
+    run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 192.168.56.12
+  - node: node-1
+    run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 192.168.56.11
+# The tunnel's ends are changed by hand.
+- - node: node-0
+    run: |
+      mac=$(bridge fdb show dev flannel.1 | cut -d' ' -f1)
+      bridge fdb replace $mac dev flannel.1 dst 192.168.56.12
+  - node: node-1
+    run: |
+      mac=$(bridge fdb show dev flannel.1 | cut -d' ' -f1)
+      bridge fdb replace $mac dev flannel.1 dst 192.168.56.11
 explanation: |
   The upgrade replaced the DaemonSet with the stock one, which names no interface. flannel
   fell back to eth0, which has the default route but leads only to each machine's NAT

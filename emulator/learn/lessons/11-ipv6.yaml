@@ -52,11 +52,20 @@ fault:
 checks:
 - goal: client gets the page of web over IPv6.
   pod: client
-  run: curl -6 -sS -m 2 http://web
+  backend: web
+  run: curl -6 -sS -m 2 http://web/?$TOKEN
   output: Welcome to nginx
+- goal: A new pod on node-0 reaches a new pod on node-1 over IPv6.
+  probe: {node: node-0}
+  backend: {node: node-1}
+  run: curl -6 -sS -m 2 http://$SERVICE/?$TOKEN
 - goal: node-1 does not answer pings over IPv6.
   node: node-0
   run: ping -c 1 -W 1 fd00:172:17::4:202
+  exitCode: 1
+- goal: Neither does it answer those of a new pod, in either family.
+  probe: {node: node-1}
+  run: ping -c 1 -W 1 172.17.4.202 || ping -c 1 -W 1 fd00:172:17::4:202
   exitCode: 1
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
@@ -84,8 +93,21 @@ solution:
     ip6tables -I INPUT -p icmpv6 --icmpv6-type echo-request -j DROP
     ip6tables -D INPUT -p icmpv6 -j DROP
 shortcuts:
+# node-1 answers pings again.
 - - node: node-1
     run: ip6tables -D INPUT -p icmpv6 -j DROP
+# Only node-0's pings are dropped.
+- - node: node-1
+    run: |
+      ip6tables -D INPUT -p icmpv6 -j DROP
+      ip6tables -I INPUT -s fd00:172:17::4:201 -p icmpv6 --icmpv6-type echo-request -j DROP
+# A stand-in on client's node takes web's label.
+- - kubectl: label pod web app-
+  - apply: |
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: near, labels: {app: web}}
+      spec: {nodeName: node-0, containers: [{name: main, image: nginx}]}
 explanation: |
   Neighbor solicitations and advertisements are ICMPv6 messages, types 135 and 136, so
   they pass ip6tables. The rule that dropped all ICMPv6 left node-1 unable to find the MAC

@@ -68,6 +68,7 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
     monkeypatch.setattr(verification, "LESSON_MINUTES", SHORT_MINUTES.get(name, FAULT_MINUTES))
     verification.verify(lesson, lines.append)
     assert lines[2] == "the checks still pass after the pods are recreated"
+    assert lesson.shortcuts
     assert len(lines) == 4 + len(lesson.shortcuts)
 
 
