@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -13,6 +14,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.learn import catalog, verification
 from podwire.emulator.learn.lesson import parse
+from tests.support.effort import examples
 from tests.support.lessons import example_with
 
 if TYPE_CHECKING:
@@ -57,6 +59,8 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lesson, lines = parse(catalog.read_source(name), name), []
+    # Each shortcut needs a new cluster, so only `make thorough` tries them all.
+    lesson = replace(lesson, shortcuts=lesson.shortcuts[: examples(len(lesson.shortcuts))])
     solve = verification._solve
 
     async def diagnose_and_solve(lesson: Lesson, exercise: Exercise) -> None:
