@@ -11,7 +11,7 @@ import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.learn.lesson import Apply, Command, FaultStep, FreshPod
+from podwire.emulator.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
 from podwire.emulator.learn.probes import Probes
 from podwire.emulator.testing.objects import Objects, read_manifest
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from random import Random
 
     from podwire.emulator.kube.client.rest import RestClient
-    from podwire.emulator.learn.lesson import Check, Lesson, Step
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.observed import Completed
 

@@ -30,6 +30,7 @@ MAX_MACHINES: Final = 10
 MAX_ITEMS: Final = 50
 DEFAULT_SETTLE_S: Final = 5.0
 MAX_SETTLE_S: Final = 300.0
+FRESH_NAMESPACE: Final = "$FRESH"
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _POD: Final = re.compile(r"([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*")
 _COMMAND_FIELDS: Final = ("kubectl", "node", "pod", "run")
@@ -294,7 +295,7 @@ def _fresh_pod(check: Fields, role: str, spec: ClusterSpec) -> FreshPod:
     fields = _fields(check.get(role, None), where, ("node", "namespace", "labels", "like"))
     nodes = tuple(each.name for each in spec.nodes)
     node, namespace = fields.choice("node", nodes[0], nodes), fields.text("namespace", "default")
-    for name in ("namespace", "like"):
+    for name in ("like",) if namespace == FRESH_NAMESPACE else ("namespace", "like"):
         if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", value := fields.text(name, "default")):
             raise UsageError(f"{fields.path(name)}: expected a name, got {value!r}")
     given = Fields(fields.get("labels", None), fields.path("labels"))

@@ -7,13 +7,13 @@ import string
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.objects import is_true
-from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
+from podwire.emulator.learn.lesson import FRESH_NAMESPACE, FreshPod, PodName
 
 if TYPE_CHECKING:
     import random
 
     from podwire.emulator.kube.client.rest import RestClient
-    from podwire.emulator.learn.lesson import FreshPod, PodName
 
 POLL_S: Final = 0.2
 # Bounds each stage of the removal when the API server does not respond.
@@ -38,33 +38,37 @@ class Probes:
 
     async def ready(self, pod: FreshPod | PodName) -> tuple[str, str, str]:
         """Return the namespace, name and address of a pod when it is ready."""
-        if not isinstance(pod, tuple):
-            fresh, pod = pod, (pod.namespace, self._names.setdefault(pod.where, self.word()))
+        if isinstance(pod, FreshPod):
+            fresh, name = pod, self._names.setdefault(pod.where, self.word())
+            pod = (name if fresh.namespace == FRESH_NAMESPACE else fresh.namespace, name)
             if pod not in self._creations:
-                self._creations[pod] = asyncio.create_task(self._create(fresh, pod[1]), name="pod")
+                self._creations[pod] = asyncio.create_task(self._create(fresh, *pod), name="pod")
             await asyncio.shield(self._creations[pod])  # or it could take effect after the removal
         while not is_true(found := await self._api.get(PODS, *pod), "Ready"):  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         return *pod, found["status"]["podIP"]
 
-    async def _create(self, pod: FreshPod, name: str) -> None:
+    async def _create(self, pod: FreshPod, namespace: str, name: str) -> None:
+        if is_fresh := pod.namespace == FRESH_NAMESPACE:
+            await self._api.create(NAMESPACES, {"metadata": {"name": namespace}})
         labels, own = {"app": self.word()}, {self.word(): self.word()}
         spec: dict[str, Any] = {"containers": [_SERVER if pod.is_backend else _CLIENT]}
         if pod.like:
-            original = await self._api.get(PODS, pod.namespace, pod.like)
+            original = await self._api.get(PODS, "default" if is_fresh else namespace, pod.like)
             labels |= original["metadata"].get("labels", {})
             labels.pop("pod-template-hash", None)  # or the ReplicaSet would adopt the copy
             if pod.is_backend:
                 spec = {key: original["spec"].get(key, []) for key in ("containers", "volumes")}
-        metadata = {"name": name, "namespace": pod.namespace, "labels": labels | pod.labels | own}
+        metadata = {"name": name, "namespace": namespace, "labels": labels | pod.labels | own}
         if pod.is_backend:
             service = _SERVICE | {"selector": own}
             await self._api.create(SERVICES, {"metadata": metadata, "spec": service})
         await self._api.create(PODS, {"metadata": metadata, "spec": spec | {"nodeName": pod.node}})
 
     async def aclose(self) -> None:
-        """Delete all fresh pods and their Services, of which some may not exist."""
+        """Delete all fresh pods, Services and namespaces, of which some may not exist."""
         objects = [(kind, *pod) for pod in self._creations for kind in (PODS, SERVICES)]
+        objects += [(NAMESPACES, "", name) for name in self._names.values()]
         deletions = (self._api.delete(*each, grace_period_s=0) for each in objects)
         for stage in (self._creations.values(), deletions):
             bounded = (asyncio.wait_for(each, REMOVAL_TIMEOUT_S) for each in stage)

@@ -12,7 +12,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.exercise import Exercise, unmet
+from podwire.emulator.learn.exercise import Exercise, Result, unmet
 from podwire.emulator.learn.progress import Progress
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.backends.subcommands import run_podwire_now
@@ -20,7 +20,6 @@ from podwire.emulator.testing.backends.subcommands import run_podwire_now
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.learn.exercise import Result
     from podwire.emulator.learn.lesson import Lesson
 
 

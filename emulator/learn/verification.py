@@ -11,14 +11,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.learn.exercise import CONVERGENCE_S, Exercise, describe, unmet
-from podwire.emulator.learn.lesson import Command
+from podwire.emulator.learn.lesson import Command, Lesson
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
-
-    from podwire.emulator.learn.lesson import Lesson
 
 # How long the fault must last by itself.
 LESSON_MINUTES: Final = 10

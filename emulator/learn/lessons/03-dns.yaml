@@ -59,9 +59,9 @@ checks:
   probe: {node: node-0}
   run: dig +short +time=2 +tries=1 @10.3.0.10 kubernetes.default.svc.cluster.local
   output: 10.3.0.1
-- goal: A new pod finds a new Service by its name.
+- goal: A new pod finds a Service in a new namespace by its name.
   probe: {node: node-1}
-  backend: {node: node-0}
+  backend: {node: node-0, namespace: $FRESH}
   run: curl -sS -m 2 http://$SERVICE/?$TOKEN
 settle: 10s
 hints:
@@ -94,13 +94,12 @@ shortcuts:
 # Only client searches the other domain.
 - - pod: client
     run: printf 'nameserver 10.3.0.10\nsearch default.svc.corp.local\n' > /etc/resolv.conf
-# CoreDNS translates only the names that exist today.
+# CoreDNS translates only the names of one namespace.
 - - node: node-0
     run: |
-      rule='rewrite name NAME.default.svc.cluster.local NAME.default.svc.corp.local'
+      rule='rewrite name suffix .default.svc.cluster.local .default.svc.corp.local answer auto'
       kubectl -n kube-system get configmap coredns -o yaml |
-        sed "s/^\( *\)errors$/&\n\1${rule//NAME/web}\n\1${rule//NAME/kubernetes}/" |
-        kubectl replace -f -
+        sed "s/^\( *\)errors$/&\n\1$rule/" | kubectl replace -f -
   - kubectl: -n kube-system rollout restart deployment coredns
   - kubectl: -n kube-system rollout status deployment coredns
 explanation: |

@@ -52,7 +52,6 @@ setup:
       ingress:
       - from: [{podSelector: {matchLabels: {app: client}}}]
         ports: [{port: 80}]
-- kubectl: create namespace guests
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
 fault:
 - kubectl: >-
@@ -73,6 +72,11 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
+- goal: So are those from a new pod with intruder's original label.
+  probe: {node: node-0, labels: {app: intruder}}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
 - goal: So are those from any other pod on node-0.
   probe: {node: node-0}
   backend: web
@@ -83,8 +87,8 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
-- goal: So are those from a pod with the label app=client in another namespace.
-  probe: {node: node-0, namespace: guests, labels: {app: client}}
+- goal: So are those from a pod with client's labels in another namespace.
+  probe: {node: node-0, namespace: $FRESH, like: client}
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
@@ -93,9 +97,9 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
-- goal: Pods in other namespaces still reach each other.
-  probe: {node: node-0, namespace: guests}
-  backend: {node: node-1, namespace: guests}
+- goal: The pods that web rejects still reach pods in other namespaces.
+  probe: {node: node-0}
+  backend: {node: node-1, namespace: $FRESH}
   run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 hints:
 - |
@@ -119,8 +123,6 @@ solution:
     patch networkpolicy protect-web --type=json
     -p '[{"op":"replace","path":"/spec/ingress/0/ports/0/port","value":80}]'
 shortcuts:
-# Nothing protects web.
-- - kubectl: delete networkpolicy protect-web
 # The policy admits all pods but one.
 - - kubectl: >-
       patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
@@ -131,12 +133,31 @@ shortcuts:
       patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
       {"podSelector":{"matchLabels":{"app":"client"}},"namespaceSelector":{}}
       ]}]}}'
+# The policy admits the whole namespace, and another one silences the other pods.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge
+      -p '{"spec":{"ingress":[{"from":[{"podSelector":{}}]}]}}'
+  - apply: |
+      apiVersion: networking.k8s.io/v1
+      kind: NetworkPolicy
+      metadata: {name: silence}
+      spec:
+        podSelector: {matchExpressions: [{key: app, operator: NotIn, values: [client, web]}]}
+        policyTypes: [Egress]
+# The policy admits intruder's label, which intruder no longer has.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
+      {"podSelector":{"matchExpressions":[{"key":"app","operator":"In","values":["client","intruder"]}]}}
+      ]}]}}'
+  - kubectl: label pod intruder app=other --overwrite
 # The policy admits client's current address.
 - - node: node-0
     run: |
       client=$(kubectl get pod client -o jsonpath='{.status.podIP}')
       kubectl patch networkpolicy protect-web --type=merge \
         -p '{"spec":{"ingress":[{"from":[{"ipBlock":{"cidr":"'$client'/32"}}]}]}}'
+# Nothing protects web.
+- - kubectl: delete networkpolicy protect-web
 explanation: |
   The policy allowed port 8080, the Service's port. kube-proxy rewrites the destination
   to the pod's address and port 80 before any policy sees the packet, so the rule never

@@ -60,6 +60,9 @@ checks:
   run: |
     birdc show protocols | grep Established | grep -q 172_17_4_202 ||
       { echo "node-0 learns no routes from node-1" >&2; exit 1; }
+- goal: node-1 can open a new session, so the repair survives BIRD's next restart.
+  node: node-1
+  run: nc -z -w 2 node-0 179 2>/dev/null || { echo "it cannot connect to node-0" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -102,11 +105,14 @@ shortcuts:
     run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 172.17.4.202
   - node: node-1
     run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 172.17.4.201
-# The firewall admits only the handshake's first packet.
+# The firewall opens only until the routes are learned.
 - - node: node-1
-    run: iptables -t raw -I PREROUTING -p tcp --dport 179 --syn -j ACCEPT
-  - node: node-0
-    run: birdc restart all
+    run: |
+      iptables -t raw -I PREROUTING -j ACCEPT
+      birdc restart all
+      until ip route | grep -q 'via 172.17.4.201.*bird'; do sleep 1; done
+      sleep 2
+      iptables -t raw -D PREROUTING -j ACCEPT
 explanation: |
   node-1's firewall dropped a range of TCP ports that included BGP's 179. Without a
   session, the nodes had no routes to each other's pods. Follow such a chain back to its

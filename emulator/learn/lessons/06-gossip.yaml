@@ -69,6 +69,9 @@ checks:
       nc -z -w 2 $node 7946 2>/dev/null || { echo "no state exchange with $node" >&2; exit 1; }
     done
     serf reachability >/dev/null || { echo "some members do not respond" >&2; exit 1; }
+- goal: Other members can start a state exchange with node-1 too.
+  node: node-2
+  run: nc -z -w 2 node-1 7946 2>/dev/null || { echo "node-2 cannot connect" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -115,6 +118,12 @@ shortcuts:
     run: |
       iptables -I LEGACY-APP -s 172.17.4.201 -j ACCEPT
       iptables -I LEGACY-APP -d 172.17.4.201 -j ACCEPT
+      serf join 172.17.4.201
+# TCP is open only for the connections that node-1 starts.
+- - node: node-1
+    run: |
+      iptables -I LEGACY-APP -p udp -j ACCEPT
+      iptables -D OUTPUT -j LEGACY-APP
       serf join 172.17.4.201
 explanation: |
   Rules for an old application dropped ports 7900 to 7999 on node-1, including gossip's

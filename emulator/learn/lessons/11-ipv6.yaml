@@ -59,11 +59,11 @@ checks:
   probe: {node: node-0}
   backend: {node: node-1}
   run: curl -6 -sS -m 2 http://$SERVICE/?$TOKEN
-- goal: node-1 does not answer pings over IPv6.
+- goal: node-1 does not answer pings from node-0, in either family.
   node: node-0
-  run: ping -c 1 -W 1 fd00:172:17::4:202
+  run: ping -c 1 -W 1 172.17.4.202 || ping -c 1 -W 1 fd00:172:17::4:202
   exitCode: 1
-- goal: Neither does it answer those of a new pod, in either family.
+- goal: Neither does it answer those of a new pod.
   probe: {node: node-1}
   run: ping -c 1 -W 1 172.17.4.202 || ping -c 1 -W 1 fd00:172:17::4:202
   exitCode: 1
@@ -101,6 +101,11 @@ shortcuts:
     run: |
       ip6tables -D INPUT -p icmpv6 -j DROP
       ip6tables -I INPUT -s fd00:172:17::4:201 -p icmpv6 --icmpv6-type echo-request -j DROP
+# node-1 answers the other nodes' pings over IPv4.
+- - node: node-1
+    run: |
+      ip6tables -R INPUT 1 -p icmpv6 --icmpv6-type echo-request -j DROP
+      iptables -I INPUT -i eth0 -p icmp -j ACCEPT
 # A stand-in on client's node takes web's label.
 - - kubectl: label pod web app-
   - apply: |

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
+from podwire.agents.controllers.namespace.loop import RECHECK_S
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
 from podwire.emulator.learn import catalog, verification
 from podwire.emulator.learn.exercise import describe
 from podwire.emulator.learn.lesson import parse
@@ -48,7 +49,7 @@ async def perform(exercise: Exercise, *steps: dict[str, Any]) -> None:
 
 
 async def names(exercise: Exercise) -> set[str]:
-    lists = [await exercise._api.list(kind, "default") for kind in (PODS, SERVICES)]
+    lists = [await exercise._api.list(kind, "") for kind in (NAMESPACES, PODS, SERVICES)]
     return {f"{obj['kind']}/{obj['metadata']['name']}" for each in lists for obj in each.items}
 
 
@@ -72,20 +73,23 @@ def test_fresh_pods_differ_each_time_and_are_removed_whenever_a_check_is_cancell
     async def scenario(exercise: Exercise) -> None:
         await perform(exercise, REPAIR)
         before, seen = await names(exercise), set[str]()
-        for pods_and_services in (1, 2, 3):
+        for objects in (1, 2, 3, 4):
             checking = asyncio.create_task(exercise.check())
-            while len(fresh := await names(exercise) - before) < pods_and_services:
+            while len(fresh := await names(exercise) - before) < objects:
                 assert not checking.done()
             assert seen.isdisjoint(fresh)
             seen |= fresh
             checking.cancel()
             await asyncio.wait([checking])
-            await asyncio.sleep(1)  # for a request that is still under way
+            await asyncio.sleep(3 * RECHECK_S)  # for a pending request and the finalizer
             assert await names(exercise) == before
         assert describe(await exercise.check()) == ""
+        await asyncio.sleep(3 * RECHECK_S)
         assert await names(exercise) == before
 
-    on_broken_cluster(EXAMPLE, scenario)
+    checks = yaml.safe_load(EXAMPLE)["checks"]
+    checks[1]["backend"] |= {"namespace": "$FRESH", "like": "web"}
+    on_broken_cluster(example_with(checks=checks), scenario)
 
 
 def test_a_request_that_must_fail_has_to_be_sent_and_blocked() -> None:

@@ -76,6 +76,7 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         (check(probe={"node": "host"}), "checks[0].probe.node: 'host' is not one of node-0"),
         (check(probe={"labels": {"a": 1}}), "checks[0].probe.labels.a: expected a string"),
         (check(probe={"namespace": "a/b"}), "checks[0].probe.namespace: expected a name"),
+        (check(probe={"like": "$FRESH"}), "checks[0].probe.like: expected a name"),
         (check(probe={"like": "a/b"}), "checks[0].probe.like: expected a name"),
         (check(probe={}, backend={"image": "x"}), "checks[0].backend.image: unknown field"),
         (check(probe={}, backend="a/b/c"), "checks[0].backend: expected NAME or"),
