@@ -27,6 +27,8 @@ WORKLOAD: Final = Path(__file__).with_name("shop.yaml")
 MIN_NODES: Final = 3
 MAX_WEAVE_NODES: Final = 200
 BLOCK_VXLAN: Final = "iptables -I INPUT -p udp --dport 8472 -j DROP"
+# On the faulty node, DNS would fail too, and the picture would differ from run to run.
+PIN_DNS: Final = '{"spec": {"template": {"spec": {"nodeName": "node-0"}}}}'
 # Rates are averages, which need this long to reflect a change.
 AVERAGING_S: Final = 5.0
 
@@ -40,6 +42,8 @@ async def shown_cluster(page: Page, network: str, nodes: int) -> AsyncIterator[P
         cluster.podwire("up", f"--network={network}", f"--nodes={nodes}", "-d", "--with-parent")
         try:
             cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
+            cluster.kubectl("-n", "kube-system", "patch", "deployment/coredns", "-p", PIN_DNS)
+            cluster.kubectl("-n", "kube-system", "rollout", "status", "deployment/coredns")
             cluster.kubectl("apply", "-f", str(WORKLOAD))
             cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=100s")
             with running_ui(cluster) as ui:
