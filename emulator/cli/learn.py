@@ -13,12 +13,11 @@ from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.learn import catalog, progress, text
-from podwire.emulator.learn.lesson import parse
+from podwire.emulator.learn.lesson import Lesson, parse
 
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.learn.lesson import Lesson
     from podwire.emulator.learn.progress import Progress
 
 

@@ -20,7 +20,6 @@ POLL_S: Final = 0.2
 REMOVAL_TIMEOUT_S: Final = 10.0
 _CLIENT: Final = {"name": "main", "image": "nicolaka/netshoot", "command": ["sleep", "infinity"]}
 _SERVER: Final = {"name": "main", "image": "nginx"}
-_SERVICE: Final[dict[str, Any]] = {"ports": [{"port": 80}], "ipFamilyPolicy": "PreferDualStack"}
 
 
 class Probes:
@@ -61,8 +60,8 @@ class Probes:
                 spec = {key: original["spec"].get(key, []) for key in ("containers", "volumes")}
         metadata = {"name": name, "namespace": namespace, "labels": labels | pod.labels | own}
         if pod.is_backend:
-            service = _SERVICE | {"selector": own}
-            await self._api.create(SERVICES, {"metadata": metadata, "spec": service})
+            svc = {"selector": own, "ports": [{"port": 80}], "ipFamilyPolicy": "PreferDualStack"}
+            await self._api.create(SERVICES, {"metadata": metadata, "spec": svc})
         await self._api.create(PODS, {"metadata": metadata, "spec": spec | {"nodeName": pod.node}})
 
     async def aclose(self) -> None:

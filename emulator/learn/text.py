@@ -12,13 +12,12 @@ from podwire.emulator.base.commands import Command, selected_cluster
 from podwire.emulator.base.fault_kinds import KINDS, names_of
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.lesson import Apply, FaultStep
+from podwire.emulator.learn.lesson import Apply, FaultStep, Lesson, Step
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.learn.exercise import Result
-    from podwire.emulator.learn.lesson import Lesson, Step
 
 DEFAULT_CLUSTER: Final = "lesson"
 # Without arguments, as in "(podwire crash)", a fault's command is only mentioned.

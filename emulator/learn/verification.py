@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 # How long the fault must last by itself.
 LESSON_MINUTES: Final = 10
-# Outside the system's namespaces: replaces the pods, or lets their controllers do it.
+# Replaces the pods or lets their controllers do it, except system pods and those with finalizers.
 _RECREATE_PODS: Final = """kubectl get pods -A --no-headers --field-selector=status.phase=Running \\
--o custom-columns=:.metadata.namespace,:.metadata.name,:.metadata.ownerReferences |
-while read ns pod owner; do case $ns/$owner in kube-*) ;;
-  */'<none>') kubectl get pod -n $ns $pod -o yaml | kubectl replace --force --grace-period=0 -f - ;;
+-o custom-columns=:.metadata.namespace,:.metadata.name,:.metadata.finalizers,\
+:.metadata.ownerReferences | while read ns pod rest; do case $ns:$rest in kube-*|$ns:'['*) ;;
+  *'<none>') kubectl get pod -n $ns $pod -o yaml | kubectl replace --force --grace-period=0 -f - ;;
   *) kubectl delete pod -n $ns $pod --now ;;
 esac; done"""
 
@@ -44,8 +44,12 @@ async def _solve_immediately(lesson: Lesson, report: Callable[..., None]) -> Non
         report("the checks pass after the setup and fail after the fault")
         await _solve(lesson, exercise)
         report("the checks pass after the solution")
-        await exercise.perform([Command("recreating the pods", _RECREATE_PODS)])
-        if not (failed := describe(await exercise.check(CONVERGENCE_S))):
+        try:
+            await exercise.perform([Command("recreating the pods", _RECREATE_PODS)])
+            failed = describe(await exercise.check(CONVERGENCE_S))
+        except PodwireError as error:
+            failed = str(error)
+        if not failed:
             return report("the checks still pass after the pods are recreated")
         message = f"solution: the checks fail after the pods are recreated ({failed})"
         if any(check.probe or check.backend for check in lesson.checks):

@@ -145,6 +145,18 @@ def test_state_that_a_recreated_pod_loses_is_reported(
         assert reports[-1][1] == "note"
 
 
+def test_a_pod_that_cannot_be_recreated_does_not_fail_an_older_lesson(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(verification, "_RECREATE_PODS", "false")
+    check = {"goal": "x", "pod": "client", "run": "curl -m 2 http://web"}
+    lesson = parse(example_with(checks=[check]), "")
+    reports = list[tuple[str, ...]]()
+    simulate(lambda _: verification._solve_immediately(lesson, lambda *row: reports.append(row)))
+    assert "recreating the pods: exit code 1" in reports[-1][0]
+    assert reports[-1][1] == "note"
+
+
 OTHER_POLICY = '{"spec":{"ingress":[{"from":[{"podSelector":{"matchLabels":{"role":"a"}}}]}]}}'
 CLAMP = "iptables -t mangle -I FORWARD -p tcp --tcp-flags SYN,RST SYN -j TCPMSS --set-mss 1260"
 
