@@ -50,20 +50,25 @@ class NamespaceLoop:
         namespace = self._namespaces.lister.get("", name)
         if namespace is None or not waits_to_be_emptied(namespace):
             return None
+        try:
+            # The informer may not know yet of a new namespace with the same name.
+            namespace = await self._context.client.get(NAMESPACES, "", name)
+            if waits_to_be_emptied(namespace):
+                return await self._terminate(namespace)
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+        return None
+
+    async def _terminate(self, namespace: Object) -> float | None:
         remaining = 0
         for resource in self._kinds.all():
             if not resource.namespaced:
                 continue
-            remaining += await self._empty(resource, name)
+            remaining += await self._empty(resource, name_of(namespace))
         if remaining:
             return RECHECK_S
-        try:
-            await self._context.client.update(
-                NAMESPACES, released(namespace), subresource="finalize"
-            )
-        except ApiError as error:
-            if not error.is_not_found:
-                raise
+        await self._context.client.update(NAMESPACES, released(namespace), subresource="finalize")
         return None
 
     async def _empty(self, resource: Resource, namespace: str) -> int:
