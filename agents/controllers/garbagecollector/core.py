@@ -200,7 +200,10 @@ def plan_item(item: Item, graph: OwnerGraph, exists: Mapping[str, bool]) -> Plan
         policy = "Orphan"
     elif FOREGROUND in item.finalizers:
         policy = "Foreground"
-    return Plan((*first, Delete(item.resource, item.namespace, item.name, item.uid, policy)))
+    delete = Delete(item.resource, item.namespace, item.name, item.uid, policy)
+    # The graph may not know yet that the object has other owners.  A patch changes the version.
+    version = "" if first else item.resource_version
+    return Plan((*first, delete._replace(resource_version=version)))
 
 
 def unknown_owners(item: Item, graph: OwnerGraph) -> list[Owner]:

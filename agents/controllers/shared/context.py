@@ -152,10 +152,12 @@ class ControllerContext:
                 uid=action.uid,
                 propagation_policy=action.propagation,
                 grace_period_s=action.grace_s,
+                resource_version=action.resource_version,
             )
         except ApiError as error:
             # The object is deleted already; there may be a new one with its name.
-            if not error.is_not_found and not (action.uid and error.is_conflict):
+            is_replaced = error.is_conflict and action.uid and not action.resource_version
+            if not error.is_not_found and not is_replaced:
                 raise
 
 

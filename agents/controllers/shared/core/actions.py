@@ -47,7 +47,10 @@ class Patch(NamedTuple):
 
 
 class Delete(NamedTuple):
-    """DELETE an object, only with this ``uid`` if given; it is no error if there is none."""
+    """DELETE an object, only with this ``uid`` if given; it is no error if there is none.
+
+    With a ``resource_version``, a changed object is a conflict, so that the plan is made again.
+    """
 
     resource: Resource
     namespace: str
@@ -55,6 +58,7 @@ class Delete(NamedTuple):
     uid: str = ""
     propagation: str = ""
     grace_s: int | None = None
+    resource_version: str = ""
 
     @classmethod
     def of(
