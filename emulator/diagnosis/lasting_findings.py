@@ -57,10 +57,11 @@ async def findings_of(
     evidence: Evidence, status: ClusterStatus, transport: Connector
 ) -> list[Finding]:
     """Return the findings and notes of one look: check the state, and follow flows through it."""
-    lost = outcomes.losses(await walk(status, transport, planned_flows(evidence)), evidence)
-    if lost:
+    failures, errors = await walk(status, transport, planned_flows(evidence))
+    if lost := outcomes.losses(failures, evidence):
         evidence = await with_reasons(evidence, lost, status, transport)
-    return outcomes.with_outcomes(lost, evidence)
+    notes = [outcomes.unchecked(*each) for each in errors.items() if each[0] in evidence.nodes]
+    return [*outcomes.with_outcomes(lost, evidence), *notes]
 
 
 async def underlying(
@@ -72,7 +73,8 @@ async def underlying(
     pod = evidence.get(*finding.subject) if finding.subject.kind == "Pod" else None
     ends = {machine_of(pod["spec"]["nodeName"], evidence)} if pod else {finding.node, finding.peer}
     flows = [each for each in planned_flows(evidence) if each.node in ends]
-    lost = outcomes.losses(await walk(status, transport, flows), evidence)
+    failures, _ = await walk(status, transport, flows)
+    lost = outcomes.losses(failures, evidence)
     for each in outcomes.with_outcomes(lost, evidence.origin or evidence):
         is_own = each.node in ends and each.subject.kind != "Pod"
         if finding.kind == FindingKind.POD_PROBE:

@@ -1,7 +1,7 @@
 """Has the machines follow imagined connections, and carries their frames between them.
 
 See ``host/control/walks.py``.  Flows are walked without steps first, and some of the failed paths
-again with steps.  Nothing is reported where the outcome is unknown, as behind a silent machine.
+again with steps.  A path through a machine that does not respond counts as neither outcome.
 """
 
 from __future__ import annotations
@@ -39,8 +39,13 @@ MAX_FLOWS: Final = 2048
 MAX_TURNS: Final = 256
 
 
-async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow]) -> list[Failure]:
-    """Return the flows that fail, in their order; of many that fail alike, only some."""
+async def walk(
+    status: ClusterStatus, transport: Connector, flows: Sequence[Flow]
+) -> tuple[list[Failure], dict[str, str]]:
+    """Return the flows that fail, in their order, and the errors of machines that took no part.
+
+    Of many flows that fail alike, only some are returned.
+    """
     async with contextlib.AsyncExitStack() as stack:
         walker = _Walker(status, transport, stack)
         shared = await walker.aspects_of(flows) if len(flows) > MAX_UNSHARED else {}
@@ -53,7 +58,7 @@ async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow
         failed = [each for each in paths if each.has_failed]
         recorded = await walker.follow(worth_recording(failed), records=True)
     found = failures_of(failed, recorded, walker.routers)
-    return [found[each] for each in flows if each in found]
+    return [found[each] for each in flows if each in found], walker.errors
 
 
 class _Walker:
@@ -77,18 +82,19 @@ class _Walker:
             if each["ready"] and not each.get("fault") and not each.get("lost")
         }
         self._clients: dict[str, NodeClient] = {}
+        self.errors: dict[str, str] = {}
 
     async def _ask(self, name: str, call: Callable[[NodeClient], Awaitable[T]]) -> T | None:
         """Return None if the machine does not respond or lacks the method, now or earlier."""
-        if name in self._controls:
+        if name in self._controls and name not in self.errors:
             try:
                 async with asyncio.timeout(HANGING_AFTER_S):
                     if name not in self._clients:
                         client = NodeClient(self._controls[name], self._transport)
                         self._clients[name] = await self._stack.enter_async_context(client)
                     return await call(self._clients[name])
-            except (PodwireError, TimeoutError):
-                del self._controls[name]
+            except (PodwireError, TimeoutError) as error:
+                self.errors[name] = str(error) or f"no response within {HANGING_AFTER_S:g} s"
         return None
 
     async def aspects_of(self, flows: Sequence[Flow]) -> dict[Flow, tuple[Hashable, ...]]:

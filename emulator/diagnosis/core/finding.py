@@ -191,6 +191,7 @@ class FindingKind(StrEnum):
     POLICY_SELECTS_NO_POD = "policy-selects-no-pod"  # A policy selects no pod.
     POLICY_UNENFORCED = "policy-unenforced"  # The pod network does not enforce a policy.
     # Unknown causes
+    NOT_CHECKED = "not-checked"  # A machine did not follow the connections through it (a note).
     SYMPTOM = "symptom"  # A trace failed or was slow; only the symptom is known.
     TRAFFIC_LOST = "traffic-lost"  # Connections fail; only the place is known.
     UNKNOWN = "unknown"  # A lookup failed for an unknown reason.

@@ -109,6 +109,14 @@ def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:
     return causes.ranked(found)
 
 
+def unchecked(machine: str, error: str) -> Finding:
+    """Return the note about a machine that did not follow the flows."""
+    cause = f"The connections through {machine} were not checked ({error})"
+    remedy = "Try again. If an earlier release started the machine, restart it."
+    found = about_machine(FindingKind.NOT_CHECKED, Depth.UNKNOWN, machine, cause, remedy)
+    return replace(found, is_note=True)
+
+
 def joined(checked: Sequence[Finding], earlier: Iterable[Finding]) -> list[Finding]:
     """Add the earlier findings that the checks do not have now."""
     known = {mark for each in checked for mark in _marks(each)}

@@ -8,6 +8,7 @@ import pytest
 
 from podwire.emulator.diagnosis.core import causes, flow_plan
 from podwire.emulator.diagnosis.core.flow_plan import planned_flows
+from podwire.emulator.host.control.node import NodeClient
 from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -81,3 +82,18 @@ async def test_a_rule_against_one_of_many_services_is_found_on_any_node(
         await sh(podwire_cluster, node, f"iptables -t raw -I OUTPUT -d {address} -j DROP")
         assert [each.node for each in await podwire_cluster.diagnose()] == [node]
         await sh(podwire_cluster, node, "iptables -t raw -D OUTPUT 1")
+
+
+async def test_a_machine_that_fails_to_follow_connections_is_a_note(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+
+    async def fail(*_: object, **__: object) -> None:
+        raise TimeoutError
+
+    monkeypatch.setattr(NodeClient, "walk", fail)
+    found = await podwire_cluster.diagnose(notes=True)
+    notes = [each for each in found if each.kind == "not-checked"]
+    assert {each.node for each in notes} >= {"node-0", "node-1", "node-2"}
+    assert all(each.is_note and "no response within" in each.cause for each in notes)

@@ -49,7 +49,10 @@ def in_each(*names: str) -> pytest.MarkDecorator:
 
 
 async def failures(cluster: Cluster, flows: Sequence[Flow]) -> list[Failure]:
-    return await walker.walk(await cluster._machines.status(), cluster._machines.transport, flows)
+    machines = cluster._machines
+    failures, errors = await walker.walk(await machines.status(), machines.transport, flows)
+    assert not errors
+    return failures
 
 
 async def start(cluster: Cluster) -> tuple[dict[str, str], list[Flow]]:
@@ -266,7 +269,9 @@ async def test_links_tables_and_unknown_machines(
         return await call(self, f"{method}_unknown" if is_remote else method, **params)
 
     monkeypatch.setattr(ControlClient, "call", call_unknown)
-    assert await reasons(flow) == []
+    machines = cluster._machines
+    found, errors = await walker.walk(await machines.status(), machines.transport, [flow])
+    assert (found, [*errors]) == ([], ["node-1"])
 
 
 @pytest.mark.podwire(time="virtual", nodes=6, dns=False)
