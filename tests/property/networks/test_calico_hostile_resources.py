@@ -18,7 +18,7 @@ from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
-from podwire.agents.calico.resources.known_fields import unknown_fields
+from podwire.agents.calico.resources.known_fields import SPECS, unknown_fields
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.errors import UsageError
@@ -250,6 +250,14 @@ def test_admission_validates_any_field_value_without_crashing(
     findings = admit(odd, resource, others)
     assert all(each.name for each in findings.broken)
     admit(odd, None, others)
+
+
+@pytest.mark.parametrize("resource", [*FELIX, *CONFD], ids=lambda each: each["kind"])
+def test_a_scalar_is_rejected_in_place_of_an_object_or_a_list(resource: dict[str, Any]) -> None:
+    prepare(resource)
+    for field in (name for name, shape in SPECS[resource["kind"]].items() if shape):
+        with pytest.raises(UsageError, match=f"(?i){field}"):
+            prepare({**resource, "spec": {**resource["spec"], field: True}})
 
 
 def test_an_invalid_source_and_ports_without_a_protocol_are_both_reported() -> None:

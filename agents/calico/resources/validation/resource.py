@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.felix_fields import BOOLEANS, INTEGERS
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, key_of_resource
+from podwire.agents.calico.resources.known_fields import SPECS
 from podwire.agents.calico.resources.net import cidr_or_none, read_cidr
 from podwire.agents.calico.resources.validation.bgp import (
     check_bgp_configuration,
@@ -87,6 +88,9 @@ def _check(resource: Resource) -> None:
     _check_metadata(resource["metadata"], fields)
     if kind in _RULES:
         _RULES[kind](resource, fields)
+    for name, value in () if fields.broken else resource["spec"].items():
+        if SPECS.get(kind, {}).get(name) and not isinstance(value, dict | list | None):
+            fields.bad(f"Spec.{name[0].upper()}{name[1:]}", "must be an object or a list", value)
     fields.finish()
 
 
@@ -120,6 +124,8 @@ def _check_node(resource: Resource, fields: Fields) -> None:
     fields.mac("VXLANTunnelMACAddr", spec.get("vxlanTunnelMACAddr"))
     fields.mac("VXLANTunnelMACAddrV6", spec.get("vxlanTunnelMACAddrV6"))
     fields.ip("IPv6VXLANTunnelAddr", spec.get("ipv6VXLANTunnelAddr"), version=6)
+    fields.mappings("OrchRefs", spec.get("orchRefs"))
+    fields.mappings("Addresses", spec.get("addresses"))
     if bgp is None:
         return
     if not bgp or not isinstance(bgp, dict):
