@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import re
-from typing import Final
+from typing import Final, NamedTuple
 
 REPLIES: Final = "-m conntrack --ctstate ESTABLISHED,RELATED"
 
@@ -19,6 +20,25 @@ def saved_arguments(text: str) -> list[str]:
         word[0] if word[1] is None else re.sub(r"\\(.)", r"\1", word[1])
         for word in re.finditer(f"{quoted}|{interface}|[^ ]+", text, re.DOTALL)
     ]
+
+
+class SavedRule(NamedTuple):
+    """A rule, or the policy of a chain; ``place`` has the table only if that is not filter."""
+
+    place: str
+    is_policy: bool
+    rejects: bool
+    is_random: bool
+
+
+def parse_rule(text: str) -> SavedRule:
+    """Read a rule in the form of ``iptables -S``; ``place`` is "" if the text omits the chain."""
+    pairs = [*itertools.pairwise(saved_arguments(text))]
+    # Only the first options locate the rule.
+    place = [value for option, value in pairs[:3] if option in ("-t", "-A", "-P")]
+    is_policy = any(option == "-P" for option, _ in pairs[:3])
+    rejects, is_random = ("-j", "REJECT") in pairs, ("-m", "statistic") in pairs
+    return SavedRule(" ".join(place), is_policy, rejects, is_random)
 
 
 def accepting(chain: str, match: str) -> list[str]:

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.path import parse_rule
+from podwire.emulator.net.rule_text import parse_rule
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -66,6 +66,17 @@ def links_of(probes: Iterable[Probed]) -> Iterator[tuple[str, str]]:
     for probe in probes:
         yield probe.exchange.address, probe.exchange.endpoint
         yield from (each[:2] for each in choices_of(probe))
+
+
+def one_sided(probes: Sequence[Probed]) -> Iterator[tuple[str, str]]:
+    """Yield each machine that can see only one direction of a connection, with that direction."""
+    for endpoint in {each.exchange.endpoint for each in probes}:
+        own = (e.handshake or e.exchange.steps for e in probes if e.exchange.endpoint == endpoint)
+        paths = [{(step["node"], step["direction"]) for step in steps} for steps in own if steps]
+        for node, direction in set().union(*paths):
+            opposite = node, "reply" if direction == "request" else "request"
+            if any(opposite not in each for each in paths):
+                yield node, direction
 
 
 def _persistent(probes: Sequence[Probed]) -> dict[int, frozenset[Choice] | None]:

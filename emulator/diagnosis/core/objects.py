@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from difflib import get_close_matches
 from itertools import chain, islice, product
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text import phrases
+from podwire.emulator.base.text.typos import similar, spellings
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.selectors import (
-    ANY_NAMESPACE,
-    MAX_CANDIDATES,
-    selected,
-    spellings,
-)
+from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE, MAX_CANDIDATES, selected
 from podwire.emulator.kube import counterfactuals
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
@@ -75,12 +70,6 @@ def quoted(message: str) -> str:
     """Shorten a component's message to part of one line."""
     line = " ".join(message.split()).rstrip(".")
     return line if len(line) <= MAX_QUOTED_CHARACTERS else f"{line[:MAX_QUOTED_CHARACTERS]}..."
-
-
-def similar(word: str, known: Iterable[str]) -> str:
-    """Return the known word of which ``word`` may be a misspelling, or ""."""
-    by_lower = {each.lower(): each for each in known}
-    return next((by_lower[each] for each in get_close_matches(word.lower(), by_lower, n=1)), "")
 
 
 def _names(evidence: Evidence) -> Entries:

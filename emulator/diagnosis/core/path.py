@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
+from typing import TYPE_CHECKING, Final, TypedDict
 
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.cluster.client.trace_text import step_detail
@@ -16,7 +16,6 @@ from podwire.emulator.diagnosis.core.journey import (
     place_of,
     source_of,
 )
-from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -407,22 +406,3 @@ def duration(seconds: float) -> str:
     if seconds >= 1:
         return f"{seconds:.1f} s"
     return f"{seconds * 1000:.{0 if seconds >= 0.01 else 1}f} ms"
-
-
-class SavedRule(NamedTuple):
-    """A rule, or the policy of a chain; ``place`` has the table only if that is not filter."""
-
-    place: str
-    is_policy: bool
-    rejects: bool
-    is_random: bool
-
-
-def parse_rule(text: str) -> SavedRule:
-    """Read a rule in the form of ``iptables -S``; ``place`` is "" if the text omits the chain."""
-    pairs = [*itertools.pairwise(saved_arguments(text))]
-    # Only the first options locate the rule.
-    place = [value for option, value in pairs[:3] if option in ("-t", "-A", "-P")]
-    is_policy = any(option == "-P" for option, _ in pairs[:3])
-    rejects, is_random = ("-j", "REJECT") in pairs, ("-m", "statistic") in pairs
-    return SavedRule(" ".join(place), is_policy, rejects, is_random)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from itertools import chain, islice
-from string import digits
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.text.typos import spellings
 from podwire.emulator.kube.apimachinery.labels import from_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 
@@ -57,18 +57,6 @@ def selected(kind: str, namespace: str, selector: Object, evidence: Evidence) ->
     if parsed := from_label_selector(selector):
         for key in narrowest_keys(kind, namespace, selector, evidence):
             yield from (e for e in evidence.find(_by_label, key) if parsed.matches(pod_labels(e)))
-
-
-def spellings(word: str) -> list[str]:
-    """Return a word, also without each character; words that differ by a typo share one."""
-    word = word.lower()
-    return [word, *(word[:at] + word[at + 1 :] for at in range(len(word)))]
-
-
-def is_typo(word: str, other: str) -> bool:
-    """Whether two words differ by one slip; ``v1`` and ``v2`` are different names."""
-    is_numbered = word.rstrip(digits) == other.rstrip(digits)
-    return not is_numbered and any(len(e) > 1 for e in {*spellings(word)} & {*spellings(other)})
 
 
 def _by_spelling(evidence: Evidence) -> Entries:

@@ -8,10 +8,10 @@ from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.journey import destination_of, place_of
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, on_node, reported
-from podwire.emulator.diagnosis.core.path import TUNNELS, parse_rule, rule_text
+from podwire.emulator.diagnosis.core.path import TUNNELS, rule_text
 from podwire.emulator.diagnosis.core.places import place_at, place_with
 from podwire.emulator.diagnosis.core.services.addresses import services_at
-from podwire.emulator.net.rule_text import REPLIES, accepting, saved_arguments
+from podwire.emulator.net.rule_text import REPLIES, accepting, parse_rule, saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:

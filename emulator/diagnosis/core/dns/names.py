@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.agents.controllers.shared.core.backends import is_headless
+from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
 from podwire.emulator.diagnosis.core.objects import (
@@ -17,7 +18,6 @@ from podwire.emulator.diagnosis.core.objects import (
     patch,
     services_named,
     show,
-    similar,
     similar_service,
     slices_of,
 )

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.agents.networkpolicy.core.model import Block, Policy
 from podwire.agents.networkpolicy.core.rulings import relevant_labels, ruling_of
+from podwire.emulator.base.text.typos import is_typo, similar
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
-from podwire.emulator.diagnosis.core.objects import label, listed, show, similar, subject
+from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
 from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed, policies_of
 from podwire.emulator.diagnosis.core.selectors import (
     WITH_PODS,
     candidates,
-    is_typo,
     pod_labels,
     selected,
 )

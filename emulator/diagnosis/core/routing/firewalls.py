@@ -18,7 +18,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     reported,
 )
-from podwire.emulator.diagnosis.core.path import parse_rule
+from podwire.emulator.net.rule_text import parse_rule
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
     Finding,
@@ -30,7 +31,6 @@ from podwire.emulator.diagnosis.core.objects import (
     quoted,
     selected_pods,
     show,
-    similar,
     slices_of,
     subject,
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
     Finding,
@@ -22,7 +23,6 @@ from podwire.emulator.diagnosis.core.objects import (
     selected_pods,
     services_named,
     show,
-    similar,
     similar_service,
     subject,
 )
