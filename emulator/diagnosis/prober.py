@@ -15,9 +15,16 @@ from podwire.emulator.diagnosis.core.choices import (
     further_probes,
     is_failure_certain,
     links_of,
+    one_sided,
     summarize,
 )
-from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, requested
+from podwire.emulator.diagnosis.core.exchanges import (
+    Probed,
+    arrival,
+    interrupted,
+    probed,
+    requested,
+)
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.journey import with_port
 from podwire.emulator.diagnosis.core.walked_paths import MAX_MTU_STEPS
@@ -47,7 +54,7 @@ MAX_BALANCED: Final = 16
 MAX_ROUND: Final = 32
 MAX_PROBES: Final = 1536
 # The same for connections that the application sees, and those that measure a failure's share.
-MAX_CONNECTION_ROUNDS: Final = 16
+MAX_CONNECTION_ROUNDS: Final = 32
 SHARE_CONNECTIONS: Final = 8
 MAX_REQUESTS: Final = 32
 # Repetitions of a lookup whose queries are only sometimes lost, or for each server that can answer.
@@ -79,7 +86,7 @@ class Prober:
         self._patience_s = options.timeout_s or PATIENT_TIMEOUT_S
         self.probes: list[Probed] = []
         self.notes: list[str] = []
-        # The endpoints and next hops that the probes have met.
+        # The endpoints, next hops and asymmetric paths that the probes have met.
         self._links: set[tuple[str, str]] = set()
         # The share of failures at each stage.
         self._shares = [0.0]
@@ -302,8 +309,8 @@ class Prober:
             )
             self.notes.append(f"{count} of {total} endpoints were tried: {why}")
         # After a random loss, each further connection could fail by bad luck.
-        if not _has_failed([*chain(*found)]):
-            self._links = {*links_of(chain(*found))}
+        if not _has_failed(probes := [*chain(*found)]):
+            self._links = {*links_of(probes), *one_sided(probes)}
         return found
 
     def _may_be_delayed(self, probe: Probed) -> bool:
@@ -324,7 +331,7 @@ class Prober:
         found: list[list[Probed]] = []
         for _ in range(MAX_CONNECTION_ROUNDS):
             found += await asyncio.gather(*map(use, batch))
-            untried -= {*links_of(chain(*found))}
+            untried -= {*links_of(chain(*found)), *(e for own in found for e in one_sided(own[:1]))}
             # A probe without steps shows no choice.
             is_seen = any(each.exchange.steps or each.handshake for each in chain(*found))
             if not untried or not is_seen or any(map(_has_failed, found)):
@@ -385,7 +392,7 @@ class Prober:
             send = partial(self.sender.nodes[node].probe_full_size, plan, mtu, timeout_s)
             outcome, (steps,) = await self.sender.record([plan], timeout_s, send)
             if outcome is None:
-                return None
+                return interrupted(plan, steps)
             limits = [step for step in steps if step["mtu"]]
             too_big += limits
             if outcome["ok"] and limits and arrival(steps) is None:

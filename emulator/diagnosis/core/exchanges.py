@@ -102,6 +102,17 @@ def probed(
     return Probed(probe, exchange, outcome["answered"])
 
 
+def interrupted(probe: PlannedProbe, steps: Sequence[Step]) -> Probed | None:
+    """Describe a full-size probe whose connection ended; None if one of its ends closed it."""
+    ends = {(each["node"], each["netns"]) for each in (*steps[:1], arrival(steps)) if each}
+    for index, step in enumerate(steps, 1):
+        if step["reason"] == "no_socket" and (step["node"], step["netns"]) not in ends:
+            text = f"{step['node']} reset the connection"
+            outcome: ProbeOutcome = {"ok": False, "text": text, "answered": True, "failure": ""}
+            return probed("full-size", probe, outcome, steps[:index])
+    return None
+
+
 def result_of(outcome: ProbeOutcome) -> Result:
     """Classify the outcome of a probe."""
     if outcome["ok"]:

@@ -55,6 +55,11 @@ async def test_a_fault_on_one_of_several_paths(podwire_cluster: Cluster) -> None
         trace = await partly_failing(cluster, "http://web", spine, "firewall")
         assert [each["node"] for each in trace.path if each["dropped"]] == [spine]
         await sh(cluster, spine, "iptables -F FORWARD")
+    # Only a router that has not seen the request takes the server's data for a new connection.
+    await sh(cluster, "spine-0", "iptables -t nat -A PREROUTING -p tcp --sport 80 -j REDIRECT")
+    for _ in range(3):
+        await partly_failing(cluster, "http://web", "spine-0", "REDIRECT")
+    await sh(cluster, "spine-0", "iptables -t nat -F PREROUTING")
     for tor in ("tor-0", "tor-1"):
         await sh(cluster, "spine-1", "iptables -A OUTPUT -p icmp -j DROP")
         await sh(cluster, "spine-1", f"ip link set eth{tor[-1]} mtu 1300")
