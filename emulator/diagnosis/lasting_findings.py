@@ -65,23 +65,28 @@ async def findings_of(
 
 
 async def underlying(
-    finding: Finding, evidence: Evidence, status: ClusterStatus, transport: Connector
+    finding: Finding, way: set[str], evidence: Evidence, status: ClusterStatus, transport: Connector
 ) -> Finding:
-    """Return the kernel's fault that fails a session or a kubelet's probe, or else ``finding``."""
-    if finding.kind not in _OF_OTHER_TRAFFIC:
-        return finding
+    """Return the kernel's fault that explains a finding of a trace, or else ``finding``.
+
+    It fails a session or a kubelet's probe, or for an unknown cause, it is on the probes' ``way``.
+    """
     pod = evidence.get(*finding.subject) if finding.subject.kind == "Pod" else None
     ends = {machine_of(pod["spec"]["nodeName"], evidence)} if pod else {finding.node, finding.peer}
+    if finding.depth is Depth.UNKNOWN and way:
+        ends = way
+    elif finding.kind not in _OF_OTHER_TRAFFIC:
+        return finding
     flows = [each for each in planned_flows(evidence) if each.node in ends]
     failures, _ = await walk(status, transport, flows)
     lost = outcomes.losses(failures, evidence)
     for each in outcomes.with_outcomes(lost, evidence.origin or evidence):
-        is_own = each.node in ends and each.subject.kind != "Pod"
+        is_own = each.subject.name in ends if each.subject.kind == "Pod" else each.node in ends
         if finding.kind == FindingKind.POD_PROBE:
             is_own = each.subject == finding.subject and each.kind != FindingKind.MTU
             is_own |= any(finding.problem in effect for effect in each.effects)
         if is_own and each.depth <= Depth.KERNEL and not each.is_note:
-            return with_effect(each, finding.cause)
+            return each if finding.depth is Depth.UNKNOWN else with_effect(each, finding.cause)
     return finding
 
 

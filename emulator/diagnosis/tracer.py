@@ -22,7 +22,7 @@ from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_pol
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
-from podwire.emulator.diagnosis.core.suspects import suspects
+from podwire.emulator.diagnosis.core.suspects import suspects, way_of
 from podwire.emulator.diagnosis.daemons import with_dns_reviews, with_reasons
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.diagnosis.lasting_findings import underlying
@@ -114,7 +114,8 @@ async def trace(
     last = attempt.backend or attempt
     finding = _without_address(attempt, evidence) or explain(last, evidence)
     finding = finding or symptoms.describe(last, evidence.pod_names)
-    finding = finding and await underlying(finding, evidence, status, transport)
+    if finding:
+        finding = await underlying(finding, way_of(last, evidence), evidence, status, transport)
     if client.ip and not attempt.made_for("connect"):
         _check_that_it_exists(attempt, finding, evidence)
     notes = [*dict.fromkeys(found.notes)]

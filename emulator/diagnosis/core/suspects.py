@@ -1,10 +1,11 @@
-"""Chooses the machines of a large cluster that can explain a failure without being on its path."""
+"""Chooses the machines that can explain a failure."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
+from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 
 if TYPE_CHECKING:
@@ -19,6 +20,17 @@ def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
     known = {*evidence.nodes, *evidence.silent}
     names = dict.fromkeys(_candidates(attempt, evidence))
     return [name for name in names if name and name not in known]
+
+
+def way_of(attempt: Attempt, evidence: Evidence) -> set[str]:
+    """Return the machines and pods that a failed attempt met or sought, if nothing responded."""
+    if not any(e.failed and not e.http_status and not e.tls_reason for e in attempt.exchanges):
+        return set()
+    steps = [step for each in attempt.exchanges for step in each.steps]
+    hops = {step["next_hop"] for step in steps if step["next_hop"]}
+    machines = {*(step["node"] for step in steps), *(machine_with(evidence, ip) for ip in hops)}
+    pods = filter(None, map(evidence.pods_by_address.get, (attempt.client.ip, *hops)))
+    return {*machines, *(pod["metadata"]["name"] for pod in pods)} - {""}
 
 
 def _candidates(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
