@@ -37,6 +37,8 @@ MAX_UNSHARED: Final = 256
 MAX_FLOWS: Final = 2048
 # Turns in one call, which blocks the node for about 50 ms.
 MAX_TURNS: Final = 256
+# The same with steps, of which a routing loop has 400 kB in one turn.
+MAX_RECORDED_TURNS: Final = 16
 
 
 async def walk(
@@ -161,7 +163,8 @@ class _Walker:
         self, name: str, turns: list[Turn], walks: dict[str, int], records: bool
     ) -> list[Report | None]:
         """Have a machine take turns; without any, it ends its walk."""
-        some, rest = turns[:MAX_TURNS], turns[MAX_TURNS:]
+        limit = MAX_RECORDED_TURNS if records else MAX_TURNS
+        some, rest = turns[:limit], turns[limit:]
         found = await self._ask(name, lambda node: node.walk(walks[name], some, records=records))
         walks[name], reports = found or (0, ())
         own: list[Report | None] = [Report(*each) for each in reports] or [None] * len(some)

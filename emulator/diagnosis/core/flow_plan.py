@@ -26,6 +26,7 @@ from podwire.emulator.diagnosis.core.objects import (
     slices_of,
 )
 from podwire.emulator.diagnosis.core.services.ingresses import backends, is_controller
+from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.net.addr import format_ip
@@ -154,7 +155,10 @@ class _Plan:
         """Connect each node with its own pods, as the kubelet's probes do."""
         nodes = {each.node: each for each in self._nodes}
         for pod, ports in self._servers.items():
-            yield from (nodes[pod.node].to(target) for target in ports)
+            # A container that its probes keep restarting has no open port most of the time.
+            is_down = not ports and not is_ready(self._evidence.pods_by_address[pod.source])
+            targets = [_Target(pod.source, 0, "icmp")] if is_down else ports
+            yield from map(nodes[pod.node].to, targets)
 
     def _between_nodes(self) -> Iterator[Flow]:
         """Connect each node's pods with those of each other node."""

@@ -16,13 +16,12 @@ from podwire.emulator.diagnosis.core.finding import (
     about_machine,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.journey import ROOT, journey_of, with_port
+from podwire.emulator.diagnosis.core.journey import journey_of, with_port
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import is_intended
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
-from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -43,9 +42,8 @@ def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Attempt]:
     for failure in failures:
         view = evidence.of_version(version_of(failure.flow.address))
         pod = view.pods_by_address.get(failure.flow.address)
-        is_kubelets = (
-            pod and not is_ready(pod) and dig(pod, "status", "hostIP") == failure.flow.source
-        )
+        # A kubelet's probe has consequences of its own.
+        is_kubelets = pod and dig(pod, "status", "hostIP") == failure.flow.source
         for exchange in failure.exchanges:
             way = _way_of_failing(exchange), failure.flow.address if is_kubelets else ""
             if way in found or len(found) == MAX_LOSSES:
@@ -62,10 +60,7 @@ def _way_of_failing(exchange: Exchange) -> object:
     if end is None:
         return exchange.address, exchange.port
     what = end["rule"]["text"] if end["rule"] else end["header"]["dst"]
-    # A kubelet's probe has consequences of its own.
-    is_local = exchange.steps[0]["netns"] == ROOT and exchange.steps[0]["node"] == end["node"]
-    probed = exchange.address if is_local and exchange.address == exchange.endpoint else ""
-    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what, probed
+    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what
 
 
 def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
@@ -99,11 +94,12 @@ def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:
         if cause.kind == FindingKind.POLICY_SERVICE_PORT:
             cause = replace(cause, kind=FindingKind.POLICY_PORT)
         cause = _as_obstacle(cause, attempt, view)
+        cause = replace(cause, is_note=_is_valid(cause, attempt))
         same = next((each for each in found if _marks(cause) & _marks(each)), None)
-        if same is None:
-            cause = replace(cause, is_note=cause.is_note or _is_valid(cause, attempt))
-            same = with_effect(cause, f"{_what_fails(attempt)}.")
-            found.append(same)
+        # An unusual state that makes traffic fail is more than a note.
+        if same is None or (same.is_note and not cause.is_note):
+            found = [each for each in found if each is not same]
+            found.append(same := with_effect(cause, f"{_what_fails(attempt)}."))
         found = _with_consequences(same, found, attempt, view)
     found += (each for place, each in unexplained.items() if place not in explained)
     return causes.ranked(found)

@@ -167,7 +167,7 @@ def failures_of(
     failed: Sequence[Path], recorded: Sequence[Path], routers: frozenset[str]
 ) -> dict[Flow, Failure]:
     """Combine the failed paths of each flow; one that works when it is repeated does not count."""
-    exchanges = {each.original: each.exchange(routers) for each in recorded if each.has_failed}
+    exchanges = {each.original: each.exchange(routers) for each in recorded if not each.works}
     by_flow: dict[Flow, list[Path]] = defaultdict(list)
     for path in failed:
         by_flow[path.flow].append(path)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -82,6 +82,46 @@ async def test_a_rule_against_one_of_many_services_is_found_on_any_node(
         await sh(podwire_cluster, node, f"iptables -t raw -I OUTPUT -d {address} -j DROP")
         assert [each.node for each in await podwire_cluster.diagnose()] == [node]
         await sh(podwire_cluster, node, "iptables -t raw -D OUTPUT 1")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="calico", ip_family="ipv6")
+async def test_a_pods_address_on_its_node_is_a_finding(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    address = (await cluster.get("pod/client"))["status"]["podIP"]
+    # The node takes the replies to its pod, but its own connections from that address work.
+    await sh(cluster, "node-0", f"ip addr add {address}/128 dev lo nodad")
+    assert [each.kind for each in await cluster.diagnose()] == ["stray-address"]
+    await sh(cluster, "node-0", f"ip addr del {address}/128 dev lo")
+    assert await cluster.diagnose() == []
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, racks=2, network="calico")
+async def test_an_unusual_state_that_loses_packets_is_no_note(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    evidence = await evidence_of(cluster)
+    address = (await cluster.get("pod/w1"))["status"]["podIP"]
+    netns = evidence.owners[address].namespace["name"]
+    await sh(cluster, "node-1", f"ip netns exec {netns} ip link set eth0 mtu 9000")
+    (finding,) = await cluster.diagnose()
+    assert "MTU 9000" in finding.cause
+
+
+async def test_a_loss_is_reported_even_if_its_steps_are_unavailable(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+    await sh(podwire_cluster, "node-0", "iptables -t raw -I PREROUTING -p tcp --dport 80 -j DROP")
+    walk = NodeClient.walk
+
+    async def without_steps(client: NodeClient, *args: Any, records: bool) -> object:
+        if records:
+            raise TimeoutError
+        return await walk(client, *args, records=records)
+
+    monkeypatch.setattr(NodeClient, "walk", without_steps)
+    assert [each.kind for each in await podwire_cluster.diagnose()] == ["traffic-lost"]
 
 
 async def test_a_machine_that_fails_to_follow_connections_is_a_note(

@@ -72,7 +72,7 @@ class ImaginedMachine:
             for each in kernel.root.devices.values()
             if isinstance(each, Underlay) and each.name != MANAGEMENT_NIC
         }
-        self._owners: dict[int, NetNs] = {}
+        self._owners: dict[int, list[NetNs]] = {}
         self._paths: dict[int, _Path] = {}
         self._actions: deque[Callable[[], object]] = deque()
         self._path = _Path(Ends("", 0, self._actions.append))
@@ -136,13 +136,16 @@ class ImaginedMachine:
 
     def _start(self, source: str, address: str, port: int, full_size: bool) -> None:
         if not self._owners:
-            for ns in map(self._kernel.netns, reversed(self._kernel.netns_names())):
-                self._owners |= {each.ip: ns for each in (*ns.addrs(), *ns.addrs(6))}
-        if (owner := self._owners.get(parse_address(source))) is None:
+            for ns in map(self._kernel.netns, self._kernel.netns_names()):
+                for own in {each.ip for each in (*ns.addrs(), *ns.addrs(6))}:
+                    self._owners.setdefault(own, []).append(ns)
+        if (owners := self._owners.get(parse_address(source))) is None:
             self._path.is_unknown = True
-        else:
-            ends = self._path.ends
-            self._actions.append(partial(ends.open, owner, parse_address(address), port, full_size))
+            return
+        # Of several namespaces with this address, any can be the client.
+        owner = owners[self.choose("client", [1.0] * len(owners)) if owners[1:] else 0]
+        ends = self._path.ends
+        self._actions.append(partial(ends.open, owner, parse_address(address), port, full_size))
 
     def _receive(self, sender: int, receiver: int, kind: str, payload: bytes, port: int) -> None:
         nic = self._nics.get(receiver)
