@@ -56,7 +56,6 @@ class BgpInfo:
     neighbor_port: int | None
     neighbor_as: int
     local_as: int
-    local_id: int
     neighbor_id: int | None
     internal: bool
     multihop: bool
@@ -291,7 +290,6 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         neighbor_port=config.neighbor_port,
         neighbor_as=config.peer_as,
         local_as=config.local_as,
-        local_id=speaker.router_id,
         neighbor_id=opened.router_id if opened is not None else None,
         internal=config.internal,
         multihop=config.multihop > 0,

@@ -157,6 +157,3 @@ class ChannelSender(Protocol):
 
     def unicast(self, peer: int, data: bytes) -> bool:
         """Send to one peer; False if no way to it is known, and nothing was sent."""
-
-    def gossip_neighbours(self, data: bytes) -> None:
-        """Send to some random neighbours, which pass on what is new to them."""

@@ -175,7 +175,7 @@ def test_gossip_reaches_all_peers(loss: float) -> None:
     channels = add_channels(world)
     world.until(world.is_complete)
     channels[3][0].known.add(b"hello")
-    channels[3][1].gossip_neighbours(b"hello")
+    world.machines[3].mesh.gossip(channels[3][1]._channel, b"hello")
     world.settle(world.machines[3])
     world.until(lambda: all(words.known == {b"hello"} for words, _ in channels), 1)
 

@@ -82,9 +82,6 @@ class Node:
     def unicast(self, peer: int, data: bytes) -> bool:
         return self.mesh.send(Message(self.name, peer, "unicast", data))
 
-    def gossip_neighbours(self, data: bytes) -> None:
-        raise AssertionError("addresses are never gossiped by the allocator itself")
-
     # What a test does with it.
 
     def allocate(self, ident: str, subnet: Prefix | None = None) -> None:

@@ -11,8 +11,6 @@ import struct
 from typing import Final, NamedTuple
 
 ORIGIN_IGP: Final = 0
-ORIGIN_EGP: Final = 1
-ORIGIN_INCOMPLETE: Final = 2
 
 AS_SET: Final = 1
 AS_SEQUENCE: Final = 2

@@ -28,6 +28,3 @@ class Sender:
 
     def unicast(self, peer: int, data: bytes) -> bool:
         return self._mesh.unicast(self._channel, peer, data)
-
-    def gossip_neighbours(self, data: bytes) -> None:
-        self._mesh.gossip(self._channel, data)
