@@ -98,6 +98,8 @@ class ProtocolStream:
         faulty = {target.name for each in links for target in each.targets}
         faulty.update(name for name, each in nodes.items() if why_down(each))
         for name in sorted(nodes, key=lambda each: (each not in wanted, each not in faulty)):
+            if name in self._ring and name not in self._absent and why_down(nodes[name]):
+                self._ring.pop(name).cancel()  # its subscription would end only with a timeout
             if name not in self._ring and len(self._ring) < MAX_NODES:
                 self._ring[name] = asyncio.create_task(self._follow(name), name="map.protocol.node")
 
@@ -127,9 +129,8 @@ class ProtocolStream:
         ):
             while len(self._pending) < MAX_PENDING:
                 async with asyncio.timeout(SILENT_S):
-                    batch = await anext(batches, None)
-                if batch is None or why_down(self._nodes[name]):
-                    return
+                    if (batch := await anext(batches, None)) is None:
+                        return
                 self._pending += batch
                 self._absent.pop(name, None)
         text = f"Events of {name} were skipped, because the page does not keep up"

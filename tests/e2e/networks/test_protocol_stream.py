@@ -43,6 +43,12 @@ def test_nodes_that_join_hang_and_leave_while_a_page_is_open(network: str, home:
             finally:
                 os.kill(pid, signal.SIGCONT)
             until(lambda: replay.status("node-1") == "up")
+            # An injected fault is reported without waiting for the subscription's timeout.
+            cluster.podwire("poweroff", "node-1")
+            until(lambda: replay.status("node-1") != "up")
+            assert replay.status("node-1") == "down"
+            cluster.podwire("heal")
+            until(lambda: replay.status("node-1") == "up")
             cluster.podwire("nodes", "remove", "node-2")
             until(lambda: replay.ring == ["node-0", "node-1"])
         cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
