@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 MAX_REQUESTS: Final = 256
 # Actions and probes in progress.
 MAX_JOBS: Final = 8
-SHUTDOWN_TIMEOUT_S: Final = 0.1
+SHUTDOWN_TIMEOUT_S: Final = 1.0
 TOKEN_BYTES: Final = 24
 
 
@@ -48,14 +48,15 @@ class Handler:
         self._source = MapSource(cluster, can_act=True)
         self._proxy = Proxy(self._source)
         self._probes = Probes(self._source)
-        self._requests = 0
+        self._requests: set[asyncio.Task[Any]] = set()
         self._jobs: set[asyncio.Task[Any]] = set()
 
     async def aclose(self) -> None:
-        """Cancel the actions and probes in progress, and close the connections to the cluster."""
-        for job in self._jobs:
-            job.cancel()
-        await asyncio.gather(*self._jobs, return_exceptions=True)
+        """Cancel the requests and jobs in progress, and close the connections to the cluster."""
+        for task in (tasks := self._requests | self._jobs):
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks, timeout=SHUTDOWN_TIMEOUT_S)
         await self._proxy.aclose()
         await self._source.aclose()
 
@@ -83,13 +84,12 @@ class Handler:
         if not parts:
             return web.Response(status=307, headers={"Location": "/ui/"})
         self._access.check_token(token_of(request.headers))
-        if self._requests >= MAX_REQUESTS:
+        if len(self._requests) >= MAX_REQUESTS:
             raise _too_many(f"{MAX_REQUESTS} requests are in progress; close some pages")
-        self._requests += 1
-        try:
-            return await self._route(request, parts)
-        finally:
-            self._requests -= 1
+        task = asyncio.create_task(self._route(request, parts), name="ui.request")
+        self._requests.add(task)
+        task.add_done_callback(self._requests.discard)
+        return await task
 
     def _file(self, request: Request, parts: Sequence[str]) -> web.StreamResponse:
         """Serve the application's files, which contain nothing about the cluster."""
@@ -193,6 +193,6 @@ async def serving(
         await web.SockSite(runner, listener).start()
         yield access
     finally:
+        await handler.aclose()  # first, because aiohttp would interrupt the streams' cleanup
         await runner.cleanup()
-        await handler.aclose()
         listener.close()
