@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import importlib
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
@@ -16,7 +15,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.pod_network import Demo, Machine, NodeNetwork
+    from podwire.agents.pod_network import Machine, NodeNetwork
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
 
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
 GOSSIP: Final = "gossip"
 # A generated key has so many octets, as those of ``serf keygen``.
 KEY_SIZES: Final = (16, 24, 32)
-# A restored link is found at the next probe.
-STRAIGHT_S: Final = 15.0
 
 
 @dataclass(frozen=True)
@@ -45,6 +42,7 @@ class Gossip(Network):
     intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
     protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
+    story = Path(__file__).with_name("story.yaml")
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": (
@@ -151,37 +149,6 @@ class Gossip(Network):
         from podwire.agents.gossip.parts.node import GossipNode
 
         return GossipNode(self, machine)
-
-    @classmethod
-    def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
-        """Show the members and the routes that follow from their tags."""
-        first = cluster["nodes"][0]
-        demo.step("The members that this node knows, each with the subnet it chose")
-        out = demo.on_node(first, "serf", "members", print_output=True)
-        alive = [line for line in out.splitlines() if " alive " in line and "podcidr=" in line]
-        demo.require(len(alive) == len(cluster["nodes"]), "not all nodes are members")
-        demo.step("The routes derived from the member list, with no central allocator")
-        out = demo.on_node(first, "ip", "route", print_output=True)
-        demo.require(out.count(" dev tunl0 proto gossip") == len(alive) - 1, "a route is missing")
-        pod = next(pod for pod in pods if pod["spec"]["nodeName"] != first["name"])
-        other, ip = pod["spec"]["nodeName"], pod["status"]["podIP"]
-        ping = ("ping", "-c", "12", "-i", "0.25", "-W", "1", ip)
-        demo.step(f"The link to {other} is cut, and packets are soon rerouted through another node")
-        demo.podwire("cut", "--name", demo.name, first["name"], other, print_output=True)
-        out = demo.on_node(first, *ping, check=False, print_output=True)
-        demo.require(f"from {ip}" in out, "no packet was rerouted around the broken link")
-        own_ip = next(node["ip"] for node in cluster["nodes"] if node["name"] == other)
-        out = demo.on_node(first, "ip", "route", "get", ip, print_output=True)
-        demo.require(f" via {own_ip} " not in out, "the route still uses the broken link")
-        demo.step("The link is restored, and packets take the direct path again")
-        demo.podwire("heal", "--name", demo.name, print_output=True)
-        deadline = time.monotonic() + STRAIGHT_S
-        while f" via {own_ip} " not in out and time.monotonic() < deadline:
-            out = demo.on_node(first, "ip", "route", "get", ip, print_command=False)
-        demo.on_node(first, "ip", "route", "get", ip, print_output=True)
-        demo.require(
-            f" via {own_ip} " in out, f"packets still take the detour after {STRAIGHT_S:.0f} s"
-        )
 
 
 def _keys(value: object) -> bool | tuple[bytes, ...]:

@@ -97,6 +97,8 @@ class Network:
     # The name of the protocol in the map's view of it, and the YAML file with its explanations.
     # The first of ``units`` speaks it; see ``NodeNetwork.watch_protocol``.
     protocol_view: ClassVar[tuple[str, Path] | None] = None
+    # A YAML file with steps that replace those of ``podwire demo``; it needs a ``protocol_view``.
+    story: ClassVar[Path | None] = None
     # The service account in kube-system that the node daemons use in clusters with RBAC.
     # ``ControlPlaneNetwork.rules`` defines its permissions.
     account: ClassVar[str] = "pod-network"

@@ -1,11 +1,13 @@
-"""Replays the protocol stream of a cluster in virtual time, as the page does."""
+"""Follows and replays the protocol stream of a cluster, as the page does."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from typing import TYPE_CHECKING, Any
 
+import aiohttp
 import orjson
 
 from podwire.emulator.map.protocol import ProtocolStream
@@ -17,6 +19,8 @@ if TYPE_CHECKING:
     from podwire import Cluster
 
 Event = dict[str, Any]
+# The server and the token of the map that the demo serves.
+DEMO_URL = re.compile(r"(http://\S+)/ui/\?token=(\w+)#/network\?view=protocol")
 
 
 def now() -> float:
@@ -25,6 +29,16 @@ def now() -> float:
 
 def stream_of(cluster: Cluster) -> ProtocolStream:
     return ProtocolStream(cluster._machines.status, cluster._machines.transport, now)
+
+
+async def follow(server: str, token: str, lines: list[Any]) -> None:
+    """Collect the lines of a running server's stream over a WebSocket, until it ends."""
+    async with (
+        aiohttp.ClientSession(headers={"Authorization": f"Bearer {token}"}) as session,
+        session.ws_connect(f"{server}/podwire/map?protocol=") as socket,
+    ):
+        async for message in socket:
+            lines += [orjson.loads(each) for each in message.data.splitlines() if each]
 
 
 class Replay:

@@ -95,6 +95,10 @@ def run(args: argparse.Namespace) -> int:
                 from podwire.emulator.cli.lifecycle.demo_racks import demonstrate
 
                 demonstrate(demo, args.racks)
+            elif network.story:
+                from podwire.emulator.cli.lifecycle.demo_story import tell
+
+                tell(demo, network.story)
             else:
                 demo.run()
         except DemoError as error:
@@ -138,6 +142,7 @@ class Demo:
         self._steps = 0
         # kubectl caches by server address, and another cluster may have had this address.
         self._environment = {**os.environ, "KUBECACHEDIR": str(scratch / "cache")}
+        self._environment["PODWIRE_CLUSTER"] = name
 
     def run(self) -> None:
         """Run all steps; raises DemoError at the first that fails."""

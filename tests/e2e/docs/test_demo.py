@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import Podwire, processes_of, wait_for
+from tests.support.protocol_view import DEMO_URL, follow
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,22 +23,46 @@ pytestmark = pytest.mark.e2e
 DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
 
 
-@pytest.mark.parametrize(
-    ("network", "line"),
-    [
-        ("gossip", "The link is restored, and packets take the direct path again"),
-        ("weave", "Cut the link between node-0 and node-1: node-2 forwards their packets"),
-    ],
-)
-def test_every_step_of_the_demo_passes(network: str, line: str, home: Path) -> None:
+async def test_the_story_of_gossip_is_told_with_the_cluster_s_events(home: Path) -> None:
+    """A viewer stays connected until the demo ends, as a browser does."""
+    podwire = Podwire(home, f"dg{os.getpid()}")
+    argv, out, lines = [*DEMO, podwire.name, "--network", "gossip"], "", []
+    demo = await asyncio.create_subprocess_exec(
+        *argv, env=podwire.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
+    async with asyncio.TaskGroup() as group:
+        async for line in demo.stdout:
+            out += line.decode()
+            if found := DEMO_URL.search(line.decode()):
+                group.create_task(follow(*found.groups(), lines))
+    assert await demo.wait() == 0, out
+    assert "Traceback" not in out, out
+    texts = {event.get("text") for line in lines for event in line["events"]}
+    assert {*re.findall(r"\d s  (node-\d (?:suspects|declares) .*)", out)} <= texts
+    story = (
+        r"learns from node-\d that node-7 is alive",
+        r"node-0 sends packets for node-4 through node-",
+        r"wire +node-0 → node-[^4] ",
+        r"suspects node-3: no ack, directly or through node-",
+        r"declares node-3 failed",
+        r"node-[0-2] (declares node-[4-7] failed|learns from node-[0-2] that node-[4-7] has)",
+        r"refutes that",
+        r"wire +node-0 → node-4 ",
+        r"✓ 8 steps passed",
+    )
+    assert re.search(".*".join(story), out, re.S | re.M), out
+    assert podwire.name not in os.listdir(home)
+
+
+def test_every_step_of_the_demo_passes(home: Path) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
     podwire = Podwire(home, f"de{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
         pytest.skip("kubectl is not installed")
     # Weave drops a silent link after a minute.
-    out = podwire.run([*DEMO, podwire.name, "--network", network], timeout_s=240).out
+    out = podwire.run([*DEMO, podwire.name, "--network", "weave"], timeout_s=240).out
     assert re.search(r"✓ 1\d steps passed", out), out
-    assert line in out
+    assert "Cut the link between node-0 and node-1: node-2 forwards their packets" in out
     assert podwire.name not in os.listdir(home)
 
 

@@ -1,0 +1,95 @@
+"""Runs the steps of ``Network.story``, and prints the daemons' events as evidence."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import shlex
+import sys
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+import yaml
+
+from podwire.emulator.map.source import MapSource
+from podwire.emulator.ui import browser
+from podwire.emulator.ui.server import serving
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Mapping
+    from pathlib import Path
+
+    from podwire.emulator.cli.lifecycle.demo import Demo
+
+# Time to read a step's result, and to see it on the map.
+PAUSE_S: Final = 2.0
+CONVERGENCE_S: Final = 90.0
+# The nodes' events arrive up to this long after they happen.
+LATE_S: Final = 0.5
+
+
+def tell(demo: Demo, path: Path) -> None:
+    """Start a cluster and its map, and run the steps; raises DemoError at the first that fails."""
+    story = yaml.safe_load(path.read_text("utf-8"))
+    demo.step(f"Start {story['nodes']} nodes: each is a process with its own member list")
+    demo.start(story["nodes"])
+    asyncio.run(_tell(demo, story["steps"]))
+
+
+async def _tell(demo: Demo, steps: list[dict[str, Any]]) -> None:
+    async with (
+        serving(demo.name, 0) as access,
+        contextlib.aclosing(MapSource(demo.name)) as source,
+        contextlib.aclosing(source.frames({"protocol": []})) as lines,
+    ):
+        print(f"\n  Watch it on the map: {(url := f'{access.url}?view=protocol')}", flush=True)
+        newest: dict[object, Any] = {}
+        with browser.opened(url) if sys.stdout.isatty() else contextlib.nullcontext():
+            await anext(events := _in_order(lines))  # subscribe before the first command
+            for step in steps:
+                await asyncio.sleep(PAUSE_S)
+                demo.step(step["text"])
+                started, left = time.time(), step.get("expect", [])
+                await _run(demo, step["run"])
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(_expect(events, newest, left, started), CONVERGENCE_S)
+                demo.require(not left, f"no daemon reported {[each['match'] for each in left]}")
+                await _run(demo, step.get("check", []))
+            await asyncio.sleep(PAUSE_S)
+
+
+async def _run(demo: Demo, commands: list[str]) -> None:
+    for each in commands:
+        print(f"  $ podwire {each}", flush=True)
+        await asyncio.to_thread(demo.podwire, *shlex.split(each), print_output=True)
+
+
+async def _in_order(lines: AsyncIterator[Any]) -> AsyncIterator[Any]:
+    """Yield the events by time, so that no effect is printed before its cause."""
+    held: list[Any] = []
+    async for line in lines:
+        held = sorted(held + line["events"], key=lambda each: each["t"])
+        while held and held[0]["t"] < line["now"] - LATE_S:
+            yield held.pop(0)
+
+
+async def _expect(
+    events: AsyncIterator[Any], newest: dict[object, Any], left: list[Any], since: float
+) -> None:
+    """Print and remove each expectation once it is met; ``newest`` keeps the nodes' state."""
+    while left:
+        event = await anext(events)
+        if event["kind"] == "status" and event["state"] != "up":
+            newest.update({k: {} for k, v in newest.items() if v.get("node") == event["node"]})
+        newest[event["kind"], event.get("node"), event.get("peer")] = event
+        for each in [e for e in left if event["t"] >= since and _matches(event, e["match"])]:
+            count = sum(_matches(known, each["match"]) for known in newest.values())
+            if count >= each.get("count", 1):
+                left.remove(each)
+                text = each.get("say") or event["text"]
+                print(f"  {event['t'] - since:5.1f} s  {text}", flush=True)
+
+
+def _matches(event: Mapping[str, Any], patterns: Mapping[str, str]) -> bool:
+    return all(re.fullmatch(pattern, event.get(key, "")) for key, pattern in patterns.items())
