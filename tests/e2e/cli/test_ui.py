@@ -116,7 +116,7 @@ def test_a_process_that_was_stopped_by_hand_is_a_finding(ui: Ui, cluster: Podwir
         finally:
             os.kill(pid, signal.SIGCONT)
         assert frame["findings"][0]["key"] == "machine/node-2"
-        next(each for each in frames if "Ended: node-2 does not" in str(each["events"]))
+        next(each for each in frames if "Resolved: node-2 does not" in str(each["events"]))
 
 
 def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) -> None:
