@@ -64,6 +64,17 @@ checks:
   backend: {node: node-0}
   run: |
     curl -sS -m 3 -H "Padding: $(printf %04000d 0)" http://$BACKEND/?$TOKEN
+- goal: Large packets also arrive on other ports than HTTP's.
+  node: node-0
+  run: |
+    port=$((20000 + RANDOM % 10000))
+    client=$(kubectl get pod client -o jsonpath='{.status.podIP}')
+    kubectl exec web -- sh -c "for try in \$(seq 20); do
+      curl -s -m 2 -H 'Padding: $(printf %04000d 0)end' http://$client:$port
+      [ \$? = 7 ] || break; sleep 0.1  # refused: client does not listen yet
+    done" &
+    kubectl exec client -- timeout 3 nc -l $port 2>/dev/null | grep -q 0end ||
+      { echo "a large request from web to client hangs" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -108,6 +119,11 @@ shortcuts:
     run: |
       web=$(kubectl get pod web -o jsonpath='{.status.podIP}')
       iptables -t mangle -I FORWARD -d $web -p tcp --syn -j TCPMSS --set-mss 1200
+# Only HTTP connections have a smaller MSS.
+- - node: node-1
+    run: >-
+      iptables -t mangle -I FORWARD -p tcp -m multiport --ports 80 --tcp-flags SYN SYN
+      -j TCPMSS --set-mss 1200
 # The report becomes small.
 - - pod: web
     run: echo 100000 bytes > /usr/share/nginx/html/report

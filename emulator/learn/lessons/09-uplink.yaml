@@ -49,10 +49,10 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80/?$TOKEN
   output: Welcome to nginx
-- goal: A new pod on node-0 reaches a new pod on node-1.
+- goal: A new pod on node-0 reaches a new pod on node-1, ten times in a row.
   probe: {node: node-0}
   backend: {node: node-1}
-  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
+  run: for i in $(seq 10); do curl -fsS -m 2 -o /dev/null http://$BACKEND/?$TOKEN; done
 - goal: tor-0 learns routes to rack-1 from both spines.
   node: tor-0
   run: |
