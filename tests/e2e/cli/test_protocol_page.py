@@ -214,6 +214,21 @@ async def test_a_suspicion_shows_who_suspects_whom_why_and_who_knows(
     assert sorted(await hops(page, ".spread > ")) == expected
 
 
+async def test_the_reason_survives_an_origin_that_is_reported_late(page: Page) -> None:
+    # On a busy host, a node can report an update after the nodes that it has told.
+    replay = recording("gossip", 8)
+    first = replay.find("belief", peer="node-1", state="suspect")[0]
+    late = {**first, "t": first["t"] + 0.4}
+    others = [each for each in replay.find("belief", update=first["update"]) if "source" in each]
+    assert others[0]["t"] < late["t"]
+    lines = json.dumps(replay.lines).replace(json.dumps(first), json.dumps(late))
+    await show(page, json.loads(lines))
+    await seek(page, late["t"] + DELAY_S)
+    entries = [each for each in await values(page, ".entries li") if "suspects node-1" in each]
+    assert len(entries) == 1
+    assert "no ack, directly or through" in entries[0]
+
+
 async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> None:
     refuted = gossip.find("note", label="refuted")[-1]
     await seek(page, refuted["t"] + DELAY_S)

@@ -123,7 +123,7 @@ export class ProtocolState {
   }
 
   /**
-   * Counts the node among those that know the event's update; returns whether another did before.
+   * Counts the node among those that know the event's update; returns whether it is old news.
    *
    * @param {Event} event
    */
@@ -140,7 +140,12 @@ export class ProtocolState {
     }
     if (!update.knowers.has(node)) update.knowers.set(node, event);
     update.lastAt = at;
-    return isKnown;
+    const { origin } = update;
+    if (source || !origin.source) return isKnown;
+    // On a busy host, the origin's report can follow those of the nodes that it has told.
+    this.log = this.log.filter((each) => each !== origin);
+    update.origin = event;
+    return false;
   }
 }
 
