@@ -51,7 +51,7 @@
       }
     }
   }
-  for (const element of all(":is(.protocol, .timeline, .story) *")) {
+  for (const element of all(":is(.protocol, .timeline, .narration) *")) {
     const hasText = [...element.childNodes].some((child) => child.data?.trim());
     if (hasText && parseFloat(getComputedStyle(element).fontSize) < 12)
       found.push(`"${element.textContent}" is smaller than 12 px`);

@@ -1,6 +1,6 @@
 // The bounded history of the map's frames and of the protocol's events.
 
-import { countUntil, isHeadline, isStory, marker, shownAt } from "./protocol/events.js";
+import { countUntil, isHeadline, isNotable, marker, shownAt } from "./protocol/events.js";
 import { Schedule } from "./protocol/schedule.js";
 import { ProtocolState } from "./protocol/state.js";
 
@@ -89,7 +89,7 @@ export class History {
     const found =
       view === "protocol"
         ? this.events
-            .filter(onlyHeadlines ? isHeadline : isStory)
+            .filter(onlyHeadlines ? isHeadline : isNotable)
             .map((event) => ({ at: shownAt(event), tone: event.tone ?? "neutral" }))
         : this.frames.filter(({ tone }) => tone);
     return found

@@ -59,11 +59,11 @@ export const marker = (kind, t, more = {}) => ({
 });
 
 /**
- * Whether an event is part of the story, as opposed to background traffic.
+ * Whether an event is part of the narration, as opposed to background traffic.
  *
  * @param {Event} event
  */
-export const isStory = (event) => !event.routine && !event.isAside && Boolean(event.text);
+export const isNotable = (event) => !event.routine && !event.isAside && Boolean(event.text);
 
 /**
  * Whether an event starts something, as opposed to passing it on.
@@ -71,7 +71,7 @@ export const isStory = (event) => !event.routine && !event.isAside && Boolean(ev
  * @param {Event} event
  */
 export const isHeadline = (event) =>
-  isStory(event) && !event.source && !["sent", "timer"].includes(event.kind);
+  isNotable(event) && !event.source && !["sent", "timer"].includes(event.kind);
 
 /**
  * Returns the time at which an event is completely visible.

@@ -1,6 +1,6 @@
 // The state of a protocol at one moment: the result of all events until then.
 
-import { isHeadline, isStory } from "./events.js";
+import { isHeadline, isNotable } from "./events.js";
 
 /**
  * @typedef {import("./events.js").Event} Event
@@ -38,7 +38,7 @@ export class ProtocolState {
   members = new Map();
   /** @type {Map<string, Update>} Oldest first. */
   updates = new Map();
-  /** @type {Event[]} The story, oldest first; an update appears only with its origin. */
+  /** @type {Event[]} The narration, oldest first; an update appears only with its origin. */
   log = [];
   /** @type {Event | null} */
   headline = null;
@@ -71,14 +71,14 @@ export class ProtocolState {
       if (kind === "timer") store(timers, `${event.label} ${peer}`, event.until && event);
     }
     const isKnown = this.#spread(event);
-    if (!isStory(event) || isKnown || isDetail) return;
+    if (!isNotable(event) || isKnown || isDetail) return;
     if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
     // What repeats, such as the probes over a cut link, appears only with its last occurrence.
     this.log = [...this.log.filter(({ text }) => text !== event.text), event].slice(-MAX_LOG);
   }
 
   /**
-   * Returns the events that restore this state, without its story.
+   * Returns the events that restore this state, without its narration.
    *
    * @returns {Event[]}
    */

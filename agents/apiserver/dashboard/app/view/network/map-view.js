@@ -67,7 +67,7 @@ export class MapView {
     });
     this.#tabs = tabsView(
       [
-        { name: "story", title: "Story", content: this.#protocol.story },
+        { name: "events", title: "Events", content: this.#protocol.narration },
         { name: "status", title: "Status", content: this.#status },
         { name: "flows", title: "Flows", content: this.#flows },
         { name: "details", title: "Details", content: this.#details },
@@ -119,7 +119,7 @@ export class MapView {
 
   #switchTo(view) {
     const { tab } = currentRoute().query;
-    const isDefault = ["story", "status"].includes(tab);
+    const isDefault = ["events", "status"].includes(tab);
     this.change({ view: view === "protocol" ? view : "", tab: isDefault ? "" : tab });
   }
 
@@ -199,7 +199,7 @@ export class MapView {
     setText(this.#warning, this.#drawnAtMs < this.#notice.untilMs ? this.#notice.text : warning);
     const age = player.isRecording && !player.isLive ? player.age : null;
     this.#toolbar.update(frame, connection, age, player.isLive && !isRing ? layersOf(query) : null);
-    this.#tabs.offer("story", isRing);
+    this.#tabs.offer("events", isRing);
     this.#tabs.show(query.tab);
     this.#timeline.update(Boolean(frame?.protocol));
     this.#cluster?.probe.setLive(player.isLive);

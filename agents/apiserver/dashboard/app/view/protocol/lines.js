@@ -6,7 +6,7 @@ import { arrow, line } from "./shapes.js";
 
 /** @typedef {import("./ring.js").Drawing} Drawing */
 
-// More lines of one kind could not be told apart; the Story tab lists the others.
+// More lines of one kind could not be told apart; the Events tab lists the others.
 const MAX_DETOURS = 4;
 const MAX_DOUBTS = 3;
 // The routes of all nodes are drawn for at most this many nodes.

@@ -1,4 +1,4 @@
-// The Protocol view: the caption, the ring and its legend, and the content of the Story tab.
+// The Protocol view: the caption, the ring and its legend, and the content of the Events tab.
 
 import { Ring } from "../../model/protocol/geometry.js";
 import { shortNames } from "../../model/protocol/labels.js";
@@ -6,7 +6,7 @@ import { h } from "../elements.js";
 import { patch } from "../patch.js";
 import { legendEntries } from "./legend.js";
 import { observerOf, ringPicture } from "./ring.js";
-import { caption, storyTab } from "./story.js";
+import { caption, eventsTab } from "./narration.js";
 
 // A smaller area scrolls, so that the labels keep their size.
 const MIN_SIZE = { width: 640, height: 420 };
@@ -51,7 +51,7 @@ export function protocolView({ onChoose, onSeek }) {
   const area = h("div", { class: "ring-area", onclick, onkeydown });
   const words = h("div", { class: "caption" });
   const legend = h("ul", { class: "ring-legend", "aria-label": "Legend" });
-  const story = h("div", { class: "story" });
+  const narration = h("div", { class: "narration" });
   const measure = textMeasure();
   let ring = new Ring([], MIN_SIZE.width, MIN_SIZE.height);
 
@@ -66,7 +66,7 @@ export function protocolView({ onChoose, onSeek }) {
     words.ariaLive = isPaused ? "polite" : "off";
     patch(words, ...caption(history, time, observer));
     patch(legend, ...legendEntries(texts === ring.names ? "" : naming, state.updates.size > 0));
-    patch(story, ...storyTab(history, time, observer, onSeek));
+    patch(narration, ...eventsTab(history, time, observer, onSeek));
   }
 
   function fitRing(names) {
@@ -78,7 +78,7 @@ export function protocolView({ onChoose, onSeek }) {
 
   return {
     element: h("div", { class: "protocol" }, words, area, legend),
-    story,
+    narration,
     /**
      * @param {import("../../model/player.js").Player} player
      * @param {{selected: string, isStill: boolean, withText: boolean}} options

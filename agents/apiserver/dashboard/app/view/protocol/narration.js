@@ -1,6 +1,6 @@
-// The words beside the ring: the caption above it, and the Story tab.
+// The words beside the ring: the caption above it, and the Events tab.
 
-import { isHeadline, isStory, shownAt } from "../../model/protocol/events.js";
+import { isHeadline, isNotable, shownAt } from "../../model/protocol/events.js";
 import {
   detourText,
   detoursOf,
@@ -144,7 +144,9 @@ export function caption(history, time, observer) {
   };
   const headline =
     state.headline && time - state.headline.at < HEADLINE_SHOWN_S ? state.headline : null;
-  const latest = history.recent(time, 1).findLast((each) => isStory(each) && shownAt(each) <= time);
+  const latest = history
+    .recent(time, 1)
+    .findLast((each) => isNotable(each) && shownAt(each) <= time);
   const facts = factsOf(state, observer, time);
   const fact = facts[0] ?? calm;
   let [first, detail] = [
@@ -217,12 +219,12 @@ function logList(state, observer, onSeek) {
 }
 
 /**
- * Returns the content of the Story tab.
+ * Returns the content of the Events tab.
  *
  * @param {History} history
  * @param {(time: number) => void} onSeek
  */
-export function storyTab(history, time, observer, onSeek) {
+export function eventsTab(history, time, observer, onSeek) {
   if (!history.protocol) return [nothing("Waiting for the nodes' events.")];
   const { name, summary, messages } = history.protocol;
   const state = history.stateAt(time);
