@@ -190,7 +190,7 @@ torture: setup
 	$(if $(SEED),,PODWIRE_TEST_BUSY_NODES=50 $(BIN)/pytest --timeout 0 tests/torture/test_busy_cpus.py)
 	$(if $(SEED),,$(BIN)/pytest --hypothesis-profile long --timeout 0 $(FUZZ) $(PARTITIONS))
 
-# Scores trace and diagnose on generated faults, in about 3 s of CPU time for each.
+# Scores trace and diagnose on generated faults, in about 6 s of CPU time for each.
 judge: SEEDS ?= 0:200
 judge: setup
 	$(BIN)/python -m tests.judge --seeds $(SEEDS) --jobs $(CPUS)
