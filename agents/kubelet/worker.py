@@ -196,6 +196,10 @@ class PodWorker:
                     container.set_frozen(False)
             sender.cancel()
             await self._delete_pod()
+            # A finalizer can keep the object, and a new worker would delete it again.
+            while not self._removed:
+                self._wake.clear()
+                await self._wake.wait()
 
     # Bringing the pod up
 
