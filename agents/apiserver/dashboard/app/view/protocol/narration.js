@@ -68,24 +68,26 @@ function factsOf(state, observer, time) {
   const viewers = observer ? [observer] : upNodes(state);
   // Nodes of which the same nodes believe the same share a sentence.
   const groups = new Map();
-  for (const name of state.nodes) {
+  // A peer, such as a router, need not be on the ring.
+  const peers = viewers.flatMap((name) => [...(state.members.get(name)?.beliefs.keys() ?? [])]);
+  for (const name of new Set([...state.nodes, ...peers])) {
     const own = state.members.get(observer)?.beliefs.get(name);
     const ownOpinions = own ? [{ state: own.state, tone: own.tone, holders: viewers }] : [];
     for (const opinion of observer ? ownOpinions : opinionsOf(state, name)) {
       if (opinion.tone === "good") continue;
-      const routes = routesOf(state, opinion.holders, name);
+      const routes = state.members.has(name) ? routesOf(state, opinion.holders, name) : "";
       const key = JSON.stringify([opinion, routes]);
       groups.set(key, { ...opinion, routes, names: [...(groups.get(key)?.names ?? []), name] });
     }
   }
   const beliefs = [...groups.values()].map(({ state: word, tone, holders, names, routes }) => {
     const s = holders.length > 1 ? "" : "s";
-    const packets = {
-      direct: `, but still send${s} packets there`,
-      indirect: `, and send${s} packets there through others`,
-      none: `, and send${s} no packets there`,
-      mixed: "",
-    }[routes];
+    const packets =
+      {
+        direct: `, but still send${s} packets there`,
+        indirect: `, and send${s} packets there through others`,
+        none: `, and send${s} no packets there`,
+      }[routes] ?? "";
     const text = `${someNames(holders, 4)} see${s} ${someNames(names, 4)} as ${word}${packets}.`;
     return { tone, text, why: names.length === 1 ? reasonFor(state, holders, names[0]) : "" };
   });
