@@ -42,7 +42,7 @@ class Gossip(Network):
     intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
     protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
-    story = Path(__file__).with_name("story.yaml")
+    scenario = Path(__file__).with_name("scenario.yaml")
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": (

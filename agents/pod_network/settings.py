@@ -98,7 +98,7 @@ class Network:
     # The first of ``units`` speaks it; see ``NodeNetwork.watch_protocol``.
     protocol_view: ClassVar[tuple[str, Path] | None] = None
     # A YAML file with steps that replace those of ``podwire demo``; it needs a ``protocol_view``.
-    story: ClassVar[Path | None] = None
+    scenario: ClassVar[Path | None] = None
     # The service account in kube-system that the node daemons use in clusters with RBAC.
     # ``ControlPlaneNetwork.rules`` defines its permissions.
     account: ClassVar[str] = "pod-network"

@@ -95,10 +95,10 @@ def run(args: argparse.Namespace) -> int:
                 from podwire.emulator.cli.lifecycle.demo_racks import demonstrate
 
                 demonstrate(demo, args.racks)
-            elif network.story:
-                from podwire.emulator.cli.lifecycle.demo_story import tell
+            elif network.scenario:
+                from podwire.emulator.cli.lifecycle.demo_scenario import run_scenario
 
-                tell(demo, network.story)
+                run_scenario(demo, network.scenario)
             else:
                 demo.run()
         except DemoError as error:

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.e2e
 DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
 
 
-async def test_the_story_of_gossip_is_told_with_the_cluster_s_events(home: Path) -> None:
+async def test_the_gossip_scenario_prints_the_events_of_the_daemons(home: Path) -> None:
     """A viewer stays connected until the demo ends, as a browser does."""
     podwire = Podwire(home, f"dg{os.getpid()}")
     argv, out, lines = [*DEMO, podwire.name, "--network", "gossip"], "", []
@@ -39,7 +39,7 @@ async def test_the_story_of_gossip_is_told_with_the_cluster_s_events(home: Path)
     assert "Traceback" not in out, out
     texts = {event.get("text") for line in lines for event in line["events"]}
     assert {*re.findall(r"\d s  (node-\d (?:suspects|declares) .*)", out)} <= texts
-    story = (
+    scenario = (
         r"learns from node-\d that node-7 is alive",
         r"node-0 sends packets for node-4 through node-",
         r"wire +node-0 → node-[^4] ",
@@ -50,7 +50,7 @@ async def test_the_story_of_gossip_is_told_with_the_cluster_s_events(home: Path)
         r"wire +node-0 → node-4 ",
         r"✓ 8 steps passed",
     )
-    assert re.search(".*".join(story), out, re.S | re.M), out
+    assert re.search(".*".join(scenario), out, re.S | re.M), out
     assert podwire.name not in os.listdir(home)
 
 

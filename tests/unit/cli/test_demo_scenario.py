@@ -1,4 +1,4 @@
-"""The story of podwire demo prints only what the daemons report."""
+"""The scenario of podwire demo prints only what the daemons report."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from podwire.agents import networks
-from podwire.emulator.cli.lifecycle import demo_story
+from podwire.emulator.cli.lifecycle import demo_scenario
 from podwire.emulator.cli.lifecycle.demo import Demo, DemoError
 
 
@@ -33,12 +33,12 @@ def play(monkeypatch, tmp_path, capsys):
 
         source = SimpleNamespace(frames=frames, aclose=lambda: asyncio.sleep(0))
         server = contextlib.nullcontext(SimpleNamespace(url=""))
-        monkeypatch.setattr(demo_story, "MapSource", lambda _: source)
-        monkeypatch.setattr(demo_story, "serving", lambda *_: server)
-        monkeypatch.setattr(demo_story, "PAUSE_S", 0)
-        monkeypatch.setattr(demo_story, "CONVERGENCE_S", 0.1)
+        monkeypatch.setattr(demo_scenario, "MapSource", lambda _: source)
+        monkeypatch.setattr(demo_scenario, "serving", lambda *_: server)
+        monkeypatch.setattr(demo_scenario, "PAUSE_S", 0)
+        monkeypatch.setattr(demo_scenario, "CONVERGENCE_S", 0.1)
         demo = Demo("mine", networks.find("gossip"), tmp_path, keep=False)
-        await demo_story._tell(demo, [{"text": "Step", "run": [], "expect": expect}])
+        await demo_scenario._run_steps(demo, [{"text": "Step", "run": [], "expect": expect}])
         return [line.partition(" s  ")[2] for line in capsys.readouterr().out.splitlines()[4:]]
 
     return run

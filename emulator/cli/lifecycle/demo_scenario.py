@@ -1,4 +1,4 @@
-"""Runs the steps of ``Network.story``, and prints the daemons' events as evidence."""
+"""Runs the steps of ``Network.scenario``, and prints the daemons' events as evidence."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ CONVERGENCE_S: Final = 90.0
 LATE_S: Final = 0.5
 
 
-def tell(demo: Demo, path: Path) -> None:
+def run_scenario(demo: Demo, path: Path) -> None:
     """Start a cluster and its map, and run the steps; raises DemoError at the first that fails."""
-    story = yaml.safe_load(path.read_text("utf-8"))
-    demo.step(f"Start {story['nodes']} nodes: each is a process with its own member list")
-    demo.start(story["nodes"])
-    asyncio.run(_tell(demo, story["steps"]))
+    scenario = yaml.safe_load(path.read_text("utf-8"))
+    demo.step(f"Start {scenario['nodes']} nodes: each is a process with its own member list")
+    demo.start(scenario["nodes"])
+    asyncio.run(_run_steps(demo, scenario["steps"]))
 
 
-async def _tell(demo: Demo, steps: list[dict[str, Any]]) -> None:
+async def _run_steps(demo: Demo, steps: list[dict[str, Any]]) -> None:
     async with (
         serving(demo.name, 0) as access,
         contextlib.aclosing(MapSource(demo.name)) as source,
