@@ -132,7 +132,8 @@ class ProtocolStream:
                     if (batch := await anext(batches, None)) is None:
                         return
                 self._pending += batch
-                self._absent.pop(name, None)
+                if self._absent.pop(name, None):
+                    next(each for each in batch if each["kind"] == "status")["routine"] = False
         text = f"Events of {name} were skipped, because the page does not keep up"
         self._pending.append({"t": self._clock(), "kind": "dropped", "node": name, "text": text})
 

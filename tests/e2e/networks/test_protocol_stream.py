@@ -49,6 +49,7 @@ def test_nodes_that_join_hang_and_leave_while_a_page_is_open(network: str, home:
             assert replay.status("node-1") == "down"
             cluster.podwire("heal")
             until(lambda: replay.status("node-1") == "up")
+            assert not replay.find("status", node="node-1")[-1].get("routine")
             cluster.podwire("nodes", "remove", "node-2")
             until(lambda: replay.ring == ["node-0", "node-1"])
         cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
