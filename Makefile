@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage torture judge conformance clients \
-  docs docs-serve generate screenshots bench bench-figures bench-quick compiled pure wheel clean
+  docs docs-serve generate screenshots animation bench bench-figures bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
 
@@ -153,6 +153,10 @@ generate: setup
 screenshots: setup
 	$(BIN)/python -m tests.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \
 	  $(if $(NODES),--nodes $(NODES))
+
+# The README's animation, from a run of the gossip demo; it needs Chromium.
+animation: setup
+	$(BIN)/python -m tests.screenshots.animation
 
 types: python-types dashboard-types
 
