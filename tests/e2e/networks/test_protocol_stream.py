@@ -35,7 +35,9 @@ def test_nodes_that_join_hang_and_leave_while_a_page_is_open(network: str, home:
             until(lambda: replay.via("node-0", "node-1") == "node-1")
             cluster.podwire("nodes", "add")
             until(lambda: replay.via("node-0", "node-2") and replay.via("node-2", "node-0"))
-            assert {each["peer"] for each in replay.find("received")} <= {*replay.ring}
+            # Only a sync is sure to name a member that its receiver does not know yet.
+            named = replay.find("received", **({"label": "sync"} if network == "gossip" else {}))
+            assert {each["peer"] for each in named} <= {*replay.ring}
             pid = cluster.status()["nodes"][1]["pid"]
             os.kill(pid, signal.SIGSTOP)
             try:
