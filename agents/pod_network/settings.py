@@ -95,7 +95,7 @@ class Network:
     # The number of routers between a node and a remote pod; 0 if they share an Ethernet segment.
     routers: ClassVar[int] = 1
     # The name of the protocol in the map's view of it, and the YAML file with its explanations.
-    # The first of ``units`` speaks it; see ``NodeNetwork.watch_protocol``.
+    # The first of ``units`` speaks it, so only built-in networks have one so far.
     protocol_view: ClassVar[tuple[str, Path] | None] = None
     # A YAML file with steps that replace those of ``podwire demo``; it needs a ``protocol_view``.
     scenario: ClassVar[Path | None] = None

@@ -147,7 +147,8 @@ class ProtocolStream:
 
 def _links_event(old: list[LinkFault] | None, new: list[LinkFault], at: float) -> ProtocolEvent:
     changes = [f"Injected: {each}" for each in new if each not in (old or ())]
-    changes += [f"Healed: {each}" for each in old or () if each not in new]
+    ended = (each for each in old or () if each not in new)
+    changes += [f"A fault of {each.link} is healed" for each in ended]
     links: list[dict[str, object]] = [
         {
             "near": [target.name for target in each.near],
