@@ -164,18 +164,16 @@ class KernelProtocol:
 
     def work(self) -> None:
         """Write a slice of changes."""
-        if self.held:
+        if not self.busy:
             return
-        yields = self.config.yields and bool(self._dirty)
-        if yields and self._occupied_in != self._port.generation:
+        if self._occupied_in != self._port.generation:
             # A route may have been added since the last scan.
             self._note_occupied(self._port.routes())
         some = list(self._dirty)[:SYNC_SLICE]
         for key in some:
             del self._dirty[key]
             self._write(key)
-        if yields:
-            self._occupied_in = self._port.generation
+        self._occupied_in = self._port.generation
 
     def _write(self, key: bytes) -> None:
         self.rejected.pop(key, None)

@@ -378,3 +378,13 @@ def test_a_next_hop_changed_during_a_feed_applies_to_the_remaining_routes(
     assert exporter.busy
     hand.pump()
     assert exporter.sent.keys().isdisjoint(nets)
+
+
+def test_the_route_of_an_address_added_since_the_last_scan_is_not_replaced() -> None:
+    ns = node()
+    peer = neighbor(ns)
+    ns.addr_add("docker0", parse_ip("10.20.0.1"), 16)
+    nets = Net.parse("10.20.0.0/16").key + Net.parse("10.21.0.0/16").key
+    peer.send(UPDATE, update(attributes("10.10.95.205"), nets))
+    owners = {str(each.dst): each.protocol for each in ns.routes()}
+    assert (owners["10.20.0.0/16"], owners["10.21.0.0/16"]) == ("kernel", "bird")
