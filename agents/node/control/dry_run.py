@@ -114,21 +114,30 @@ class Verdict(NamedTuple):
 
 
 def default_denials(netfilter: Netfilter) -> Iterator[Verdict]:
-    """Yield the policies and the last, unconditional rules with which users' firewalls end."""
+    """Yield the policies and rules with which users' firewalls drop the rest, or a protocol's."""
     tables = netfilter.made_tables
     for table in (tables[name] for name in _TABLES if name in tables):
         for chain in table.present.values():
             is_usual = table.name == "filter" and chain.name in ("INPUT", "FORWARD")
             if chain.policy == "DROP" and (is_usual or _has_exceptions(table)):
                 yield Verdict(table.name, chain.name, None, netfilter.version, is_default=True)
-            if not chain.size or (last := chain.rules[-1]).owner is not RuleOwner.USER:
-                continue
-            spec = last.spec
-            conditions = tuple(each for each in spec.matches if each.name != "comment")
-            is_general = spec._replace(matches=conditions, target=None) == RuleSpec(jump=spec.jump)
-            if is_general and spec.jump in ("DROP", "REJECT") and _has_exceptions(table):
-                found = Verdict(table.name, chain.name, spec, netfilter.version)
-                yield found._replace(is_default=True, number=chain.size)
+            has_accepted = False
+            for number, rule in enumerate(chain.rules, 1):
+                if rule.owner is not RuleOwner.USER:
+                    continue
+                has_accepted |= rule.spec.jump in ("ACCEPT", "RETURN")
+                is_last = number == chain.size and not rule.spec.proto and _has_exceptions(table)
+                if (has_accepted or is_last) and _drops_everything(rule.spec):
+                    found = Verdict(table.name, chain.name, rule.spec, netfilter.version)
+                    yield found._replace(is_default=True, number=number)
+
+
+def _drops_everything(spec: RuleSpec) -> bool:
+    """Whether a rule drops packets without any condition but their protocol."""
+    conditions = tuple(each for each in spec.matches if each.name != "comment")
+    general = RuleSpec(proto=spec.proto, jump=spec.jump)
+    is_general = spec._replace(matches=conditions, target=None) == general
+    return is_general and spec.jump in ("DROP", "REJECT")
 
 
 def _has_exceptions(table: Table) -> bool:

@@ -54,6 +54,7 @@ FAULTS = (
     ),
     Fault("no-veth", "node-1", "ip link del {veth}", ("node-1 has lost {veth}", "w1")),
 )
+BY_PROTOCOL = "-A INPUT -p udp -j DROP; iptables -A INPUT -p tcp --dport 22 -j DROP"
 FIREWALL = (
     "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT;"
     "iptables -A INPUT -p icmp -j ACCEPT; iptables {}"
@@ -79,7 +80,7 @@ async def test_changes_in_pods_and_of_rules(podwire_cluster: Cluster) -> None:
 async def test_default_deny_firewalls_get_narrow_rules(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    for end in ("-A INPUT -j DROP", "-P INPUT DROP"):
+    for end in (BY_PROTOCOL, "-A INPUT -j DROP", "-P INPUT DROP"):
         for node in cluster.nodes:
             await sh(cluster, node, "iptables -F INPUT; " + FIREWALL.format(end))
         remedy = (await cluster.trace("client", "w1:80")).remedy
