@@ -128,12 +128,15 @@ async def test_remedies_keep_a_tunnel_within_its_mtu(podwire_cluster: Cluster) -
     await set_scene(cluster)
     rule = "OUTPUT -p icmpv6 --icmpv6-type packet-too-big -j DROP"
     await sh(cluster, "node-0", f"ip6tables -I {rule}")
-    for mtu, start in ((1430, "Let ICMPv6 pass: "), (1300, "Restore the MTU: ")):
+    for mtu, start in (
+        (1430, "Let ICMPv6 pass: "),
+        (1300, "Restore the MTU and let ICMPv6 pass: "),
+    ):
         await sh(cluster, "node-0", f"ip link set flannel-v6.1 mtu {mtu}")
         traced = await cluster.trace("client", "http://both/", ip_version=6)
         for remedy in (traced.remedy, (await cluster.diagnose())[0].remedy):
             assert remedy.startswith(start)
-            assert ("mtu 1430; and let ICMPv6 pass" in remedy) == (mtu < 1430)
+            assert ("mtu 1430 && podwire exec" in remedy) == (mtu < 1430)
     await sh(cluster, "node-0", "ip link set eth0 mtu 1400")
     found = await cluster.diagnose()
     assert any("eth0 allows at most 1330" in each.cause for each in found)

@@ -156,23 +156,24 @@ def _too_big(loss: Loss, drop: Step) -> Finding:
         for each in deviations_at(at, evidence)
         if key_of(each) == "mtu" and each["repair"] and each["subject"] in loss.devices_at(at)
     ]
-    remedies = []
+    remedies = {}
     if changed:
         # A bridge's MTU follows those of its ports.
         at, mtu = min(changed, key=lambda each: (is_larger_mtu(each[1]), not each[1]["pod"]))
         if (at, mtu["subject"]) != (place, device and device["name"]):
             cause += f" ({sentence(at, mtu)})"
-        remedies.append(f"restore the MTU: {at.command(reported(mtu['repair']))}")
+        remedies["restore the MTU"] = str(at.command(reported(mtu["repair"])))
     lost = next((step for step in errors if step["event"] == "drop"), None)
     blocker = lost and place_at(evidence, *place_of(lost))
     icmp = "ICMP" if place.version == 4 else "ICMPv6"
     if lost and blocker and lost["rule"] and lost["rule"]["owner"] == RuleOwner.USER:
         cause += f", and {blocker}'s firewall drops the {icmp} error that reports it"
         cause, kind = f"{cause} by {rule_text(lost['rule'])}", FindingKind.MTU_BLACK_HOLE
-        remedies.append(f"let {icmp} pass: {unblocking(blocker, lost, evidence)[1]}")
+        remedies[f"let {icmp} pass"] = unblocking(blocker, lost, evidence)[1]
     elif not errors:
         cause += f" without an {icmp} error"
-    remedy = "; and ".join(remedies) or f"raise the link's MTU, or lower the pods' to fit {limit}"
+    remedy = f"{' and '.join(remedies)}: {' && '.join(remedies.values())}"
+    remedy = remedy if remedies else f"raise the link's MTU, or lower the pods' to fit {limit}"
     remedy = remedy[0].upper() + remedy[1:]
     depth = Depth.KERNEL if kind is FindingKind.MTU else Depth.FIREWALL
     return place.finding(kind, depth, cause, remedy, so="large transfers hang")
