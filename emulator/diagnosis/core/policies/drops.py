@@ -13,7 +13,7 @@ from podwire.agents.networkpolicy.core.rulings import DNS_PORT, ruling_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import endpoints_of, label, listed, patch
 from podwire.emulator.diagnosis.core.path import rule_text
-from podwire.emulator.diagnosis.core.policies.remedies import admit, is_cluster_dns
+from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.ingresses import backend_at, is_controller
@@ -104,10 +104,23 @@ def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
     return bool(failed) and all(map(is_forbidden, failed))
 
 
+def _is_dns(end: End) -> bool:
+    return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")
+
+
+def _is_dns_closed_to_all(flow: Flow, evidence: Evidence) -> bool:
+    """Whether the policies of cluster DNS treat all pods alike, so that none is meant to fail."""
+    if not (flow.direction == "ingress" and flow.own.port == DNS_PORT and _is_dns(flow.own)):
+        return False
+    sources = [end_at(ip, 0, evidence) for ip in evidence.pods_by_address]
+    flows = [flow._replace(source=each, protocol=p) for each in sources for p in ("udp", "tcp")]
+    return len({(e.protocol, *(r.action for r in rulings(e, evidence))) for e in flows}) == 2
+
+
 def _need(flow: Flow, evidence: Evidence) -> str:
     """Return what the cluster itself needs a flow for, or ""."""
     source, end = flow.source, flow.destination
-    if source.pod and end.port == DNS_PORT and is_cluster_dns(end):
+    if source.pod and (end.port, flow.protocol) == (DNS_PORT, "udp") and _is_dns(end):
         if flow.direction == "ingress":
             return "All pods need cluster DNS"
         uses_it = source.pod["spec"].get("dnsPolicy", "ClusterFirst").startswith("ClusterFirst")
@@ -119,9 +132,7 @@ def _need(flow: Flow, evidence: Evidence) -> str:
     if is_proxy and (service := backend_at(end.ip, end.port, evidence)):
         return f"An Ingress sends its requests to Service {label(service)}"
     api = evidence.get("Service", "kubernetes", "default")
-    servers = (
-        endpoints_of(api, None, evidence) if api and (is_proxy or is_cluster_dns(source)) else ()
-    )
+    servers = endpoints_of(api, None, evidence) if api and (is_proxy or _is_dns(source)) else ()
     if any((each.ip, each.port) == (end.ip, end.port) for each in servers):
         return f"Pod {source.name} needs the API server"
     return ""
@@ -190,7 +201,8 @@ def why_denied(
 def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
     need = _need(flows[0], evidence)
     lead = f"{need}, so" if need else "The policy may be intended; if not,"
-    if command := admit(flows, closest, service, evidence):
+    to_all = _is_dns_closed_to_all(flows[0], evidence)
+    if command := admit(flows, closest, service, evidence, to_all):
         return f"{lead} admit only this traffic: {command}"
     return f"{lead} add a rule for only this client and port; see: {closest.show_command}"
 

@@ -26,11 +26,6 @@ _GENERATED: Final = ("pod-template-hash", "controller-revision-hash", "pod-templ
 _MAX_NAME_CHARACTERS: Final = 200
 
 
-def is_cluster_dns(end: End) -> bool:
-    """Whether a flow's end is a pod of cluster DNS."""
-    return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")
-
-
 def _stable_labels(pod: Object) -> Object:
     return {key: value for key, value in pod_labels(pod).items() if key not in _GENERATED}
 
@@ -44,11 +39,11 @@ def _selector(end: End, evidence: Evidence) -> Object | None:
 
 
 def admit(
-    flows: Sequence[Flow], closest: Ruling, service: Object | None, evidence: Evidence
+    flows: Sequence[Flow], closest: Ruling, service: Object | None, evidence: Evidence, to_all: bool
 ) -> str:
     """Return the command that admits flows of one pod, or "".
 
-    The first one stands for all pods of its ``service``.
+    The first one stands for all pods of its ``service``, and with ``to_all`` for all clients.
     """
     first = flows[0]
     client, server = _selector(first.source, evidence), _selector(first.destination, evidence)
@@ -58,18 +53,18 @@ def admit(
         is_uniform = len({frozenset(_stable_labels(each).items()) for each in pods}) == 1
         server = {"matchLabels": labels} if is_uniform or first.direction == "egress" else server
     own, other = (server, client) if first.direction == "ingress" else (client, server)
-    rules = [_rule(first, other, evidence)]
+    rules = [_rule(first, other, evidence, to_all)]
     rules += (_rule(each, _selector(each.peer, evidence), evidence) for each in flows[1:])
     return _with_rules(first, own, rules, closest, evidence) if own and all(rules) else ""
 
 
-def _rule(flow: Flow, pods: Object | None, evidence: Evidence) -> Object:
+def _rule(flow: Flow, pods: Object | None, evidence: Evidence, to_all: bool = False) -> Object:
     """Return the rule for a flow, whose peer has the selector ``pods``; empty if there is none."""
     port, peer, is_ingress = flow.destination.port, flow.peer, flow.direction == "ingress"
     protocols = ("UDP", "TCP") if port == DNS_PORT else (flow.protocol.upper(),)
     rule: Object = {"ports": [{"protocol": each, "port": port} for each in protocols]}
-    if is_ingress and port == DNS_PORT and is_cluster_dns(flow.own):
-        return rule  # it serves every client
+    if to_all:
+        return rule
     # Other clients can have the same labels, or be masqueraded to the address of a node.
     if not port or (peer.pod and not pods) or (is_ingress and node_at(peer.ip, evidence)):
         return {}
