@@ -212,9 +212,9 @@ def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
     declared = (e for pod in selected_pods(service, evidence)[:1] for e in container_ports(pod))
     target = port.get("targetPort")
     names = [e.get("name") for e in declared if target in (e.get("name"), e["containerPort"])]
-    if "http" not in (port.get("appProtocol"), *names):
+    if "http" not in (port.get("appProtocol"), *names) and target != 80:
         return None
-    return _plain(route, f"port {port['port']} of Service {label(service)} is declared as http")
+    return _plain(route, f"port {port['port']} of Service {label(service)} is for plain HTTP")
 
 
 def _uses_tls(route: Route) -> bool:
