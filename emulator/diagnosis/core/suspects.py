@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.objects import machine_of, selected_pods
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.services.addresses import services_at
@@ -24,7 +25,8 @@ def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
 
 def way_of(attempt: Attempt, evidence: Evidence) -> set[str]:
     """Return the machines and pods that a failed attempt met or sought, if nothing responded."""
-    if not any(e.failed and not e.http_status and not e.tls_reason for e in attempt.exchanges):
+    is_silent = any(e.failed and not e.http_status and not e.tls_reason for e in attempt.exchanges)
+    if not is_silent and not (attempt.lookup and attempt.lookup.error in UNANSWERED):
         return set()
     steps = [step for each in attempt.exchanges for step in each.steps]
     hops = {step["next_hop"] for step in steps if step["next_hop"]}
