@@ -6,13 +6,13 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.cluster.client.status import addresses_of, check_node, machines_of
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.exchanges import result_of
 from podwire.emulator.diagnosis.core.families import objects_in, only
 from podwire.emulator.diagnosis.core.matrix import Column, Matrix, columns, is_running, verdict
 from podwire.emulator.diagnosis.gather import versions_of, why_down
-from podwire.emulator.diagnosis.targets import Targets, addresses_of
+from podwire.emulator.diagnosis.targets import Targets
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.apimachinery.objects import name_of

@@ -94,6 +94,7 @@ class Prober:
     async def attempt(self, target: Target) -> Attempt:
         """Probe a target; if its lookup fails, the API's addresses are still tried."""
         client, destination = self.sender.client, target.destination
+        self.notes += filter(None, [target.note])
         lookup = await self._look_up(target) if target.name else None
         addresses = (lookup.addresses if lookup else ()) or target.addresses
         servers = target.servers or [(each, destination.port) for each in addresses]

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlsplit
 
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.status import addresses_of, machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.diagnosis.core.attempt import Client, Destination
 from podwire.emulator.diagnosis.core.evidence import Evidence
@@ -69,6 +69,7 @@ class Target(NamedTuple):
     name: str = ""
     requests: tuple[Destination, ...] = ()
     servers: tuple[tuple[str, int], ...] = ()
+    note: str = ""
 
 
 class Endpoints(NamedTuple):
@@ -182,12 +183,12 @@ class Targets:
         self, wanted: Destination, name: str, namespace: str
     ) -> Target | None:
         service = await self._get(SERVICES, name, namespace)
-        ports = items(service, "spec", "ports")
-        # The name of both a pod and a Service, as of 'podwire run', means the Service at its ports.
-        if not any(each.get("port") == wanted.port for each in ports) and (
-            pod := await self._get(PODS, name, namespace)
-        ):
-            return Target(_of(wanted, "Pod", name, namespace), self._addresses([pod]))
+        # The name of both a pod and a Service means the Service in a URL and at its ports.
+        is_served = any(wanted.scheme or e["port"] == wanted.port for e in ports_of(service or {}))
+        if not is_served and (pod := await self._get(PODS, name, namespace)):
+            is_unclear = wanted.scheme or (service and wanted.port)
+            note = f"this is pod {name}; clients cannot reach it by that name" if is_unclear else ""
+            return Target(_of(wanted, "Pod", name, namespace), self._addresses([pod]), note=note)
         if service is None:
             return None
         found = await self._service(wanted, service, name, namespace)
@@ -356,19 +357,6 @@ class Targets:
             if error.status != 404:
                 raise
             return None
-
-
-def addresses_of(status: ClusterStatus) -> dict[str, tuple[str, ...]]:
-    """Return each machine's address of each IP version.
-
-    Of a node with two routers, it is the one that both can reach.
-    """
-    loopbacks = {e["name"]: e.get("loopback") for e in items(status, "topology", "machines")}
-    found = {}
-    for each in machines_of(status):
-        ip = (each.get("rack") and loopbacks.get(each["name"])) or each["ip"]
-        found[each["name"]] = tuple(filter(None, (ip, each.get("ip6"))))
-    return found
 
 
 def _split(label: str) -> tuple[str, str, str]:

@@ -219,3 +219,17 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
         close = get_close_matches(node, routers, 1)
         hint = f"; did you mean {close[0]}?" if close else hint
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
+
+
+def addresses_of(status: ClusterStatus) -> dict[str, tuple[str, ...]]:
+    """Return each machine's address of each IP version.
+
+    Of a node with two routers, it is the one that both can reach.
+    """
+    machines = status["topology"].get("machines", ()) if status.get("topology") else ()
+    loopbacks = {e["name"]: e.get("loopback") for e in machines}
+    found = {}
+    for each in machines_of(status):
+        ip = (each.get("rack") and loopbacks.get(each["name"])) or each["ip"]
+        found[each["name"]] = tuple(filter(None, (ip, each.get("ip6"))))
+    return found

@@ -128,6 +128,49 @@ async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster)
     assert not (await cluster.trace("other", "w2:80")).delivered
 
 
+@pytest.mark.podwire(time="virtual", nodes=2, network="weave")
+async def test_dns_stays_closed_to_a_pod_that_a_policy_excludes(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(pod("other", "node-0", "nicolaka/netshoot", **IDLE))
+    await set_scene(cluster)
+    only_udp = {"ports": [{"port": 53, "protocol": "UDP"}]}
+    await cluster.apply(policy("out", "client", "egress", only_udp, {"to": [app("web")]}))
+    await asyncio.sleep(30)
+    assert await cluster.diagnose() == []
+    allowed = policy("dns", "", "ingress", {"from": [{**app("web"), "namespaceSelector": {}}]})
+    allowed["metadata"]["namespace"], allowed["spec"]["podSelector"] = "kube-system", {}
+    await cluster.apply(allowed)
+    await asyncio.sleep(SETTLE_S)
+    await paste(cluster, (await cluster.trace("client", "web:80")).remedy)
+    assert await connects(cluster, "client")
+    assert not await connects(cluster, "other")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_a_name_in_a_url_means_what_it_means_to_a_client(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    note = "clients cannot reach it by that name"
+    assert note in (await cluster.trace("client", "http://w1")).text
+    await cluster.apply(service("w1", "web", ports=[{"port": 8080, "targetPort": 80}]))
+    await cluster.wait("service/w1", "served")
+    assert not await connects(cluster, "client", "http://w1")
+    assert "8080" in (await cluster.trace("client", "http://w1")).cause
+    assert note in (await cluster.trace("client", "w1:80")).text
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_a_lookup_over_tcp_has_the_cause_of_diagnose(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    glibc = pod("glibc", "node-0", "debian", **IDLE)
+    glibc["spec"]["dnsConfig"] = {"options": [{"name": "use-vc"}]}
+    await cluster.apply(glibc)
+    await set_scene(cluster)
+    assert (await cluster.trace("glibc", "web:80")).delivered
+    await sh(cluster, "node-0", "iptables -I FORWARD -p tcp --dport 53 -j REJECT")
+    assert "node-0's firewall rejects" in (await cluster.trace("glibc", "web:80")).cause
+
+
 def renamed(obj: Object, name: str, kind: str = "", **spec: Any) -> Object:
     text = json.dumps(obj).replace('"app": "s"', f'"app": "{name}"')
     made = json.loads(text) | {"metadata": {"name": name}, "kind": kind or obj["kind"]}
