@@ -72,7 +72,8 @@ async def underlying(
     It fails a session or a kubelet's probe, or for an unknown cause, it is on the probes' ``way``.
     """
     pod = evidence.get(*finding.subject) if finding.subject.kind == "Pod" else None
-    ends = {machine_of(pod["spec"]["nodeName"], evidence)} if pod else {finding.node, finding.peer}
+    node = machine_of(pod["spec"].get("nodeName", ""), evidence) if pod else ""
+    ends = {node} if node else {finding.node, finding.peer}
     if finding.depth is Depth.UNKNOWN and way:
         ends = way
     elif finding.kind not in _OF_OTHER_TRAFFIC:
