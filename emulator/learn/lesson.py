@@ -78,7 +78,8 @@ class FreshPod:
     is_backend: bool
     node: str
     namespace: str
-    labels: dict[str, str]
+    # None removes a label.
+    labels: dict[str, str | None]
     # The pod whose labels it gets; a backend also gets the containers and volumes.
     like: str
 
@@ -299,7 +300,7 @@ def _fresh_pod(check: Fields, role: str, spec: ClusterSpec) -> FreshPod:
         if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", value := fields.text(name, "default")):
             raise UsageError(f"{fields.path(name)}: expected a name, got {value!r}")
     given = Fields(fields.get("labels", None), fields.path("labels"))
-    labels = {name: given.text(name, "") for name in given.names()}
+    labels = {name: given.text(name, "") or None for name in given.names()}
     return FreshPod(where, role == "backend", node, namespace, labels, _optional(fields, "like"))
 
 

@@ -58,7 +58,8 @@ class Probes:
             labels.pop("pod-template-hash", None)  # or the ReplicaSet would adopt the copy
             if pod.is_backend:
                 spec = {key: original["spec"].get(key, []) for key in ("containers", "volumes")}
-        metadata = {"name": name, "namespace": namespace, "labels": labels | pod.labels | own}
+        kept = {key: value for key, value in (labels | pod.labels | own).items() if value}
+        metadata = {"name": name, "namespace": namespace, "labels": kept}
         if pod.is_backend:
             svc = {"selector": own, "ports": [{"port": 80}], "ipFamilyPolicy": "PreferDualStack"}
             await self._api.create(SERVICES, {"metadata": metadata, "spec": svc})

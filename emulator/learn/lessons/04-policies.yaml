@@ -82,8 +82,18 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
+- goal: So are those from a pod on node-1 that has no app label.
+  probe: {node: node-1, labels: {app: ""}}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
 - goal: So are those from any other pod on node-1.
   probe: {node: node-1}
+  backend: web
+  run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
+  exitCode: 28
+- goal: So are those from a pod in kube-system.
+  probe: {node: node-0, namespace: kube-system}
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
@@ -100,6 +110,10 @@ checks:
 - goal: The pods that web rejects still reach pods in other namespaces.
   probe: {node: node-0}
   backend: {node: node-1, namespace: $FRESH}
+  run: curl -sS -m 2 http://$BACKEND/?$TOKEN
+- goal: intruder still reaches other pods, so it is web that rejects it.
+  pod: intruder
+  backend: {node: node-1}
   run: curl -sS -m 2 http://$BACKEND/?$TOKEN
 hints:
 - |
@@ -156,6 +170,29 @@ shortcuts:
       client=$(kubectl get pod client -o jsonpath='{.status.podIP}')
       kubectl patch networkpolicy protect-web --type=merge \
         -p '{"spec":{"ingress":[{"from":[{"ipBlock":{"cidr":"'$client'/32"}}]}]}}'
+# The policy also admits the pods without an app label.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
+      {"podSelector":{"matchLabels":{"app":"client"}}},
+      {"podSelector":{"matchExpressions":[{"key":"app","operator":"DoesNotExist"}]}}
+      ]}]}}'
+# The policy also admits kube-system.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[{"from":[
+      {"podSelector":{"matchLabels":{"app":"client"}}},
+      {"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"kube-system"}}}
+      ]}]}}'
+# The policy admits intruder, and another one silences it.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=json -p '[{"op":"remove","path":"/spec/ingress/0/ports"}]'
+  - kubectl: label pod intruder app=client muted=yes --overwrite
+  - apply: |
+      apiVersion: networking.k8s.io/v1
+      kind: NetworkPolicy
+      metadata: {name: silence}
+      spec:
+        podSelector: {matchLabels: {muted: "yes"}}
+        policyTypes: [Egress]
 # Nothing protects web.
 - - kubectl: delete networkpolicy protect-web
 explanation: |
