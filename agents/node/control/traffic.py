@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-import operator
+from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.config import KUBELET_PORT
 from podwire.emulator.host.control.node_state import ROUTINE_DROPS
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, Egress
-from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED, tuple_of
+from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED, Tuple, tuple_of
 from podwire.emulator.net.stack.netfilter.conntrack.table import Event
+from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
 from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.stack.sock.tcp_state import FIN_WAIT_2
 from podwire.emulator.net.wire import icmpv4, ipv4, udp
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Iterator
 
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Conversation
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection, Tuple
+    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection
     from podwire.emulator.net.stack.packet import Drop
 
 # Further conversations of one interval are not reported.
@@ -31,10 +34,12 @@ MAX_CONVERSATIONS: Final = 256
 # Of a larger conntrack table, the oldest and the newest entries are read.
 MAX_CONNECTIONS: Final = 8192
 MIN_INTERVAL_S: Final = 0.1
+# A server that only receives closes its end within this time after the client.
+CLOSE_WITHIN_S: Final = 2.0
 _PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp"}
 
 # The protocol, the client, the address that it asked for, the server and its port.
-_Key = tuple[int, int, int, int, int]
+_Key = tuple[int, ...]
 
 
 async def reports(
@@ -57,16 +62,14 @@ async def reports(
 
 class _Meter:
     def __init__(self, kernel: Kernel, config: NodeConfig) -> None:
-        self._root = kernel.root
-        self._counts: dict[_Key, list[int]] = {}
+        self._kernel, self._root = kernel, kernel.root
+        self._counts: dict[_Key, Counter[str]] = defaultdict(Counter)
+        # When each half-closed connection counts as abandoned; None once it has been counted.
+        self._deadlines: dict[Connection, float | None] = {}
         # The counters of each connection when it was last read; 0 if it is newer than that.
         self._seen = {each.ident: _totals(each) for each in self._connections()}
-        self._vxlan_ports = self._read_vxlan_ports()
         self._daemons = {(each.protocol, each.port) for each in config.pod_network.traffic()}
         self._daemons |= {("tcp", KUBELET_PORT), *(("tcp", each.port) for each in config.relays)}
-
-    def _read_vxlan_ports(self) -> set[int]:
-        return {each.port for each in self._root.links() if each.kind == "vxlan"}
 
     def _connections(self) -> list[Connection]:
         found = list(self._root.netfilter.conntrack)
@@ -80,53 +83,65 @@ class _Meter:
         elif event is Event.DESTROY:
             self._read(connection)
             self._seen.pop(connection.ident, None)
+            if connection.tcp_state is TcpState.CLOSE and not connection.packets[1]:
+                self._add(_key_of(connection), refused=1)
 
     def _read(self, connection: Connection) -> None:
         packets, octets, replies = totals = _totals(connection)
         before = self._seen.get(connection.ident, totals)
         if packets != before[0]:
-            added = packets - before[0], octets - before[1], 0, replies - before[2]
-            self._add(_key_of(connection), *added)
+            added = {"packets": packets - before[0], "bytes": octets - before[1]}
+            self._add(_key_of(connection), **added, replies=replies - before[2])
+
+    def _half_closed(self) -> Iterator[Connection]:
+        """Yield the connections whose clients sent data and closed; the servers did neither."""
+        for name in self._kernel.netns_names():
+            for sock in self._kernel.netns(name).sockets.tcp_connections()[-MAX_CONNECTIONS:]:
+                if sock.state is not FIN_WAIT_2 or not sock.orphan:
+                    continue
+                key = Tuple(TCP, sock.local.ip, sock.remote.ip, sock.local.port, sock.remote.port)
+                found, is_reply = _tracked(self._kernel, key)
+                if found and found.client and found.server and not is_reply:
+                    # A SYN and a FIN take one sequence number each.
+                    has_sent = (sock.snd.nxt - found.client.first) & SEQ_MASK != 2
+                    if has_sent and (sock.rcv.next - found.server.first) & SEQ_MASK == 1:
+                        yield found
+
+    def _count_abandoned(self, now: float) -> None:
+        before = self._deadlines
+        self._deadlines = {e: before.get(e, now + CLOSE_WITHIN_S) for e in self._half_closed()}
+        for connection, deadline in self._deadlines.items():
+            if deadline is not None and deadline <= now:
+                self._deadlines[connection] = None
+                self._add(_key_of(connection), abandoned=1)
 
     def on_drop(self, drop: Drop, carrier: object) -> None:
         """Count a dropped packet for its conversation, also from inside a tunnel."""
         if drop.reason in ROUTINE_DROPS:
             return
-        packet, count = _packet_of(carrier)
-        if packet is not None and packet.proto == IPIP:
-            packet = _parsed(packet.data[packet.header_len :])
-        elif packet is not None and packet.proto == UDP and packet.dport in self._vxlan_ports:
-            packet = _parsed(packet.data[packet.header_len + udp.HEADER_LEN + VXLAN_PREFIX :])
-        if packet is None:
-            return
-        if packet.ct is not None and packet.ct is not UNTRACKED:
-            self._add(_key_of(packet.ct), 0, 0, count)
-        elif (found := tuple_of(packet)) is not None:
-            if _is_reply(found.proto, found.sport, found.dport):
-                found = found.inverse()
-            port = 0 if found.proto == ICMP else found.dport
-            self._add((found.proto, found.src, found.dst, found.dst, port), 0, 0, count)
+        found, count = dropped_conversation(self._kernel, carrier)
+        if found:
+            self._add(found[:5], drops=count)
 
-    def _add(self, key: _Key, packets: int, octets: int, drops: int, replies: int = 0) -> None:
+    def _add(self, key: _Key, **added: int) -> None:
         protocol, port = _PROTOCOLS.get(key[0]), key[4]
-        is_tunnel = key[0] == UDP and port in self._vxlan_ports
+        is_tunnel = key[0] == UDP and any(port == each for each, _ in self._root.vteps)
         if protocol is None or is_tunnel:
             return
         # The daemons' own connections between machines are of interest only if they fail.
-        if not drops and key[2] == key[3] and (protocol, port) in self._daemons:
+        if "drops" not in added and key[2] == key[3] and (protocol, port) in self._daemons:
             return
         if key in self._counts or len(self._counts) < MAX_CONVERSATIONS:
-            counts = self._counts.setdefault(key, [0, 0, 0, 0])
-            counts[:] = map(operator.add, counts, (packets, octets, drops, replies))
+            self._counts[key].update(added)
 
     def take(self) -> list[Conversation]:
         """Return what was counted since the last call."""
-        self._vxlan_ports = self._read_vxlan_ports()
         connections = self._connections()
         for each in connections:
             self._read(each)
         self._seen = {each.ident: _totals(each) for each in connections}
-        counts, self._counts = self._counts, {}
+        self._count_abandoned(asyncio.get_running_loop().time())
+        counts, self._counts = self._counts, defaultdict(Counter)
         return [
             {
                 "protocol": _PROTOCOLS[protocol],
@@ -134,10 +149,12 @@ class _Meter:
                 "address": format_ip(address),
                 "server": format_ip(server),
                 "port": port,
-                "packets": counted[0],
-                "bytes": counted[1],
-                "drops": counted[2],
-                "replies": counted[3],
+                "packets": counted["packets"],
+                "bytes": counted["bytes"],
+                "drops": counted["drops"],
+                "replies": counted["replies"],
+                "refused": counted["refused"],
+                "abandoned": counted["abandoned"],
             }
             for (protocol, client, address, server, port), counted in counts.items()
         ]

@@ -362,6 +362,9 @@ class Conversation(TypedDict):
     drops: int
     # Those of the packets that the server sent; older nodes do not report it.
     replies: NotRequired[int]
+    # The TCP connections that the server refused, and those whose clients gave up on a response.
+    refused: NotRequired[int]
+    abandoned: NotRequired[int]
 
 
 class VersionState(TypedDict):

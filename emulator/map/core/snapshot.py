@@ -34,6 +34,8 @@ class Flow(NamedTuple):
     drops_per_s: float
     # Whether the client keeps sending and nothing comes back, so that its requests time out.
     is_unanswered: bool = False
+    # Whether it is unanswered because the server resets its connection attempts.
+    is_refused: bool = False
 
     @property
     def has_failed(self) -> bool:

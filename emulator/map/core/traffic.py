@@ -69,6 +69,8 @@ class Traffic:
         self._flows: dict[_Ident, _Rates] = {}
         # The times of each flow's first and last request since its last reply.
         self._waiting: dict[_Ident, tuple[float, float]] = {}
+        # When a connection of each flow last failed, and whether it was refused.
+        self._failed: dict[_Ident, tuple[float, bool]] = {}
         self._loads: dict[str, _Rates] = {}
         self._counters: dict[str, tuple[int, int, float]] = {}
         # By machine and interface: the rates, the last count of bytes, and its time.
@@ -93,7 +95,10 @@ class Traffic:
         for ident, rates in self._flows.items():
             rates.add(counts.get(ident, (0, 0, 0))[:3], elapsed_s)
         self._flows = {ident: each for ident, each in self._flows.items() if each.idle_s < IDLE_S}
-        for ident, (packets, _, _, replies) in counts.items():
+        self._failed = {e: last for e, last in self._failed.items() if now - last[0] < IDLE_S}
+        for ident, (packets, _, _, replies, refused, abandoned) in counts.items():
+            if (refused or abandoned) and ident in self._flows:
+                self._failed[ident] = now, bool(refused)
             if replies:
                 self._waiting.pop(ident, None)
             elif packets and (ident[3] != "udp" or ident[4] == _DNS_PORT):
@@ -135,7 +140,9 @@ class Traffic:
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
         late = {e for e, (first, last) in self._waiting.items() if last - first >= UNANSWERED_S}
-        found = [Flow(*ident, *e.rounded(), ident in late) for ident, e in self._flows.items()]
+        late.update(self._failed)
+        refused = {ident for ident, (_, is_refused) in self._failed.items() if is_refused}
+        found = [Flow(*e, *r.rounded(), e in late, e in refused) for e, r in self._flows.items()]
         found.sort(key=lambda each: (not each.has_failed, -each.drops_per_s, -each.bytes_per_s))
         return tuple(sorted(found[:MAX_FLOWS]))
 
@@ -150,20 +157,20 @@ class Traffic:
     def _counted(
         self, evidence: Evidence, reports: Mapping[str, Iterable[Conversation]]
     ) -> dict[_Ident, list[int]]:
+        """Return the packets, bytes, drops, replies, and refused and abandoned connections."""
         names = _Names(evidence)
         counts: dict[_Ident, list[int]] = {}
         dropped = []
         for machine, conversations in reports.items():
             for each in itertools.filterfalse(names.is_routing, conversations):
                 ident = names.ident(each)
-                if (
-                    each["packets"]
-                    and names.is_counted_on(machine, each)
-                    and not names.is_routine(each)
-                ):
-                    found = counts.setdefault(ident, [0, 0, 0, 0])
+                is_active = each["packets"] or each.get("abandoned")
+                if is_active and names.is_counted_on(machine, each) and not names.is_routine(each):
+                    found = counts.setdefault(ident, [0] * 6)
                     found[:2] = found[0] + each["packets"], found[1] + each["bytes"]
                     found[3] += each.get("replies", 1)
+                    found[4] += each.get("refused", 0)
+                    found[5] += each.get("abandoned", 0)
                 if each["drops"]:
                     dropped.append((ident, each["drops"]))
         # Behind the client's node, a packet no longer shows which Service it was sent to.
@@ -171,7 +178,7 @@ class Traffic:
         for ident, drops in dropped:
             is_known = bool(ident[2]) or ident in counts
             flow = ident if is_known else through.get((*ident[:2], *ident[3:]), ident)
-            counts.setdefault(flow, [0, 0, 0, 0])[2] += drops
+            counts.setdefault(flow, [0] * 6)[2] += drops
         for found in counts.values():
             # Conntrack keeps no connection whose first packet is dropped.
             found[0] = found[0] or found[2]

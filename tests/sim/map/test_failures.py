@@ -9,7 +9,7 @@ import pytest
 
 from tests.sim.diagnosis.test_addons import GATEWAY_API, causes, define, put
 from tests.sim.map.test_live import texts, watching
-from tests.support.cluster.diagnosis import pod, service, sh
+from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import Scenario, observe
 
@@ -48,6 +48,45 @@ async def test_a_flow_without_replies_is_red_until_they_return(podwire_cluster: 
     shown = shapes_of(Scenario(await observe(cluster, 12)).frame()["scene"])
     assert any(each.name.startswith("pill flow bad") for each in shown.labels)
     assert any("kube-system" in each.name for each in shown.cards)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_refused_and_abandoned_requests_fail_but_uploads_do_not(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    web = (await cluster.get("service/web"))["spec"]["clusterIP"]
+    # Port 81 reads to the end and closes, and port 83 is closed.
+    servers = "nc -lk 81 >/dev/null"
+    await cluster.apply(pod("sink", "node-1", "nicolaka/netshoot", command=["sh", "-c", servers]))
+    sink = (await cluster.wait("pod/sink"))["status"]["podIP"]
+    clients = (
+        f"curl -s -m 4 {web}",
+        f"for n in 1 2 3 4; do echo line; sleep 1; done | nc -N {sink} 81",
+        f"curl -s {sink}:83",
+    )
+    loops = "".join(f"while true; do {each} >/dev/null; sleep 1; done & " for each in clients)
+    command = ["sh", "-c", f"{loops}wait"]
+    await cluster.apply(pod("caller", "node-0", "nicolaka/netshoot", command=command))
+    await cluster.wait("pod/caller")
+
+    async def failures() -> tuple[dict[int, tuple[bool, bool]], str]:
+        snapshot = await observe(cluster, 12)
+        flows = {each.port: (each.is_unanswered, each.is_refused) for each in snapshot.flows}
+        return flows, str(Scenario(snapshot).frame()["scene"])
+
+    expected = {80: (False, False), 81: (False, False), 83: (True, True)}
+    flows, scene = await failures()
+    assert flows == expected
+    assert "✕ refused" in scene
+    assert "hung" not in scene
+    async with cluster.hang("pod/w1"):
+        flows, scene = await failures()
+    assert flows == expected | {80: (True, False)}
+    assert "pod default/w1, hung" in scene
+    assert (await failures())[0] == expected
 
 
 @pytest.mark.slow

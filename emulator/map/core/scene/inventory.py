@@ -12,6 +12,7 @@ from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.faults import HANG, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -127,7 +128,11 @@ def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
         each.name: _STATES[_machine_state(each, evidence, faults, ready)]
         for each in evidence.topology.machines
     }
+    active = evidence.topology.faults
+    hangs = (e for e in active if isinstance(e.fault, ProcessFault) and e.fault.kind == HANG)
+    hung = {key("pod", name) for each in hangs for name, _ in each.pods}
     pods = [_pod(name, each, machines, states) for name, each in shown("Pod")]
+    pods = [each._replace(state=_STATES["hung"]) if each.key in hung else each for each in pods]
     pods.sort(key=lambda each: (each.is_system, each.key))
     pods_on: dict[str, list[Pod]] = {}
     for pod in pods:

@@ -102,6 +102,8 @@ def lay_arrows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Arro
 def _label(found: Sequence[Flow]) -> str:
     if drops := sum(each.drops_per_s for each in found):
         return f"✕ {drops:.3g} drops/s"
+    if any(each.is_refused for each in found):
+        return "✕ refused"
     return "✕ no reply" if _has_failed(found) else byte_rate(sum(e.bytes_per_s for e in found))
 
 

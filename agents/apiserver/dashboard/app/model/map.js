@@ -16,6 +16,7 @@
  * @property {number} bytes_per_s
  * @property {number} drops_per_s
  * @property {boolean} [is_unanswered] Requests get no reply, although no node reports a drop.
+ * @property {boolean} [is_refused] The server resets the connection attempts.
  *
  * @typedef {object} Frame One line of the stream `podwire/map`.
  * @property {string} heading

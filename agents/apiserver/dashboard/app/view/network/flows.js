@@ -8,8 +8,9 @@ import { nothing, subject } from "./parts.js";
 export const hasDrops = (flow) => flow.drops_per_s > 0 || Boolean(flow.is_unanswered);
 
 /** @param {import("../../model/map.js").Flow} flow */
-function dropsOf({ drops_per_s, is_unanswered }) {
+function dropsOf({ drops_per_s, is_unanswered, is_refused }) {
   if (drops_per_s > 0) return `${rate(drops_per_s).trim()}/s`;
+  if (is_refused) return "refused";
   return is_unanswered ? "no reply" : "0";
 }
 
