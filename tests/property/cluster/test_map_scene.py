@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.geometry import fit_pod, width_of
+from podwire.emulator.map.core.scene.geometry import fit_pod, width_of, workload_of
 from podwire.emulator.map.core.scene.markup import markup, svg_file
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
@@ -173,6 +173,36 @@ def test_a_short_pod_name_keeps_the_workload(workload: str, suffix: str, width: 
         assert short.startswith(workload)
     else:
         assert workload.startswith(short.removesuffix("…"))
+
+
+WORDS = st.sampled_from(["checkout", "payment", "gateway", "europe", "west", "east", "v1", "v2"])
+
+
+@example(["checkout", "payment", "gateway", "europe"], ["west", "east"], [], "-x2k4q", 72)
+@given(
+    st.lists(WORDS, max_size=4),
+    st.lists(WORDS, min_size=2, max_size=4, unique=True),
+    st.lists(WORDS, max_size=3),
+    st.sampled_from(["-7d9c5b8f4d-zhqgs", "-x2k4q", "-0", ""]),
+    st.integers(70, 200),
+)
+def test_short_names_of_different_workloads_differ(
+    before: list[str], own: list[str], after: list[str], suffix: str, width: int
+) -> None:
+    # A repeated word may leave no short part that only one name has.
+    before, after = ([each for each in part if each not in own] for part in (before, after))
+    names = ["-".join((*before, each, *after)) + suffix for each in own]
+    short = [fit_pod(each, width, frozenset(map(workload_of, names))) for each in names]
+    assert len(set(short)) == len(names), short
+    assert all(0 < width_of(each) <= width for each in short)
+
+
+def test_cards_keep_the_part_of_a_name_that_differs() -> None:
+    snapshot = cluster(5, 2)
+    for each, side in zip(snapshot.evidence.all("Pod"), ("west", "east"), strict=True):
+        each["metadata"]["name"] = f"checkout-payment-gateway-europe-{side}-7d9c5b8f4d-zhqgs"
+    names = [e.text or "" for e in drawn(snapshot).iterfind(".//*[@class='name']")]
+    assert [(each[:3], each[-5:]) for each in names] == [("che", "…west"), ("che", "…east")]
 
 
 def test_up_to_forty_nodes_fit_a_projector_without_scaling() -> None:

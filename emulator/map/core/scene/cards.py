@@ -53,13 +53,13 @@ def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
         yield _machine(machine, evidence, layout)
         for pod in inventory.pods_on.get(machine.name, ()):
             if pod.key in layout.inside:
-                yield _pod(pod, layout.boxes[pod.key], pod.addresses)
+                yield _pod(pod, layout, pod.addresses)
 
 
 def strip(layout: Layout) -> Iterator[Element]:
     """Yield the pods that are named above the machines."""
     for pod in layout.strip:
-        yield _pod(pod, layout.boxes[pod.key], [pod.machine or "no node"])
+        yield _pod(pod, layout, [pod.machine or "no node"])
     if box := layout.boxes.get(arrangement.MORE_PODS):
         yield text(layout.strip_rest, box.x + 4, box.cy, "faint", box.w - 4)
 
@@ -213,7 +213,9 @@ def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> 
         yield element("g", element("title", label), shape, caption, class_=f"device {style}")
 
 
-def _pod(pod: Pod, box: Box, places: Sequence[str]) -> Element:
+def _pod(pod: Pod, layout: Layout, places: Sequence[str]) -> Element:
+    box, pods = layout.boxes[pod.key], layout.inventory.pods
+    workloads = frozenset(workload_of(pods[each].name) for each in layout.boxes if each in pods)
     note = "".join(places[:1]) if pod.state.tone == "good" else pod.state.word
     # The workload's name matters more than its address.
     needed = width_of(workload_of(pod.name) + "…") if pod.state.tone == "good" else 60
@@ -232,7 +234,7 @@ def _pod(pod: Pod, box: Box, places: Sequence[str]) -> Element:
         f"pod {pod.state.tone}{' system' if pod.is_system else ''}",
         rect(box, "body"),
         glyph(pod.state.tone, box.x + 12, box.y + 12),
-        text(fit_pod(pod.name, room), box.x + 23, box.y + 12, "name"),
+        text(fit_pod(pod.name, room, workloads), box.x + 23, box.y + 12, "name"),
         text(note, box.right - 7, box.y + 12, f"end {_word_style(pod.state)}"),
         text(second, box.right - 7, box.y + 27, "end faint") if second else None,
         data_state=pod.state.name,

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 import math
 import re
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -90,14 +92,33 @@ def workload_of(pod: str) -> str:
     return _GENERATED.sub("", pod) or pod
 
 
-def fit_pod(name: str, width: float) -> str:
-    """Shorten a pod's name; the generated parts go first, so the workload stays recognizable."""
+def _start_of(text: str, width: float, end: str = "") -> str:
+    """Return a text followed by ``end``, or as much of its start as fits."""
+    starts = (f"{text[:kept]}…" for kept in range(min(len(text), int(width / 4)), 0, -1))
+    return next((e for e in itertools.chain([text + end], starts) if width_of(e) <= width), "")
+
+
+@functools.lru_cache(maxsize=1024)
+def fit_pod(name: str, width: float, workloads: frozenset[str] = frozenset()) -> str:
+    """Shorten a pod's name: drop the generated parts, and keep what no other workload has."""
     workload = workload_of(name)
-    if workload == name:
-        return fit(name, width)
-    choices = [name, f"{workload}-…{name[-5:]}", f"{workload}…{name[-3:]}"]
-    choices += [f"{workload[:kept]}…" for kept in range(len(workload), 0, -1)]
-    return next((each for each in choices if width_of(each) <= width), "")
+    whole = [name, f"{workload}-…{name[-5:]}", f"{workload}…{name[-3:]}", f"{workload}…"]
+    if fitting := [
+        each for each in whole[: 1 if workload == name else 4] if width_of(each) <= width
+    ]:
+        return fitting[0]
+    usual = fit(name, width) if workload == name else _start_of(workload, width, "…")
+    # The part after the gap starts as late as possible, and preferably with a word.
+    starts = sorted(range(len(workload) - 1, 0, -1), key=lambda at: workload[at - 1] != "-")
+    ends = ((at, _start_of(workload[at:], width * share)) for share in (0.6, 0.8) for at in starts)
+    gapped = (
+        (_start_of(workload[:at], width - width_of(e), "…") or "…") + e for at, e in ends if e
+    )
+    for each in itertools.chain([usual], gapped):
+        alike = {other for other in workloads if fnmatchcase(other, each.replace("…", "*"))}
+        if alike <= {workload} and width_of(each) <= width:
+            return each
+    return usual
 
 
 def fit_address(address: str, width: float) -> str:
