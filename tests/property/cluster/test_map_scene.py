@@ -205,6 +205,17 @@ def test_cards_keep_the_part_of_a_name_that_differs() -> None:
     assert [(each[:3], each[-5:]) for each in names] == [("che", "…west"), ("che", "…east")]
 
 
+@given(st.sets(st.integers(0, 11), max_size=4), st.integers(0, 11))
+def test_active_services_replace_idle_ones_and_move_no_other(busy: set[int], faulty: int) -> None:
+    calm = cluster(3, services=12)
+    flows = [Flow("machine/node-0", "", f"service/default/s{n}", "tcp", 80, 1, 1, 0) for n in busy]
+    findings = (finding("service", Subject("Service", f"s{faulty}", "default")),)
+    before = layout(calm, ALL).boxes
+    after = layout(replace(calm, flows=tuple(flows), findings=findings), ALL).boxes
+    assert {f"service/default/s{each}" for each in (*busy, faulty)} <= after.keys()
+    assert all(before[each] == after[each] for each in before.keys() & after.keys())
+
+
 def test_up_to_forty_nodes_fit_a_projector_without_scaling() -> None:
     for nodes in (1, 3, 5, 6, 12, 30, 40):
         places = layout(cluster(nodes, 20, 3), ALL)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.scene.geometry import Box, bounds, spread, width_of, workload_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
 from podwire.emulator.map.core.scene.routing import ports, route
@@ -239,7 +240,7 @@ def place_workloads(
             _place_parts(found, machine, snapshot.evidence)
     _place_pods(found, wanted)
     _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
-    _place_services(found, wanted)
+    _place_services(found, snapshot, wanted)
     boxes = {name: box for name, box in found.boxes.items() if name not in found.inside}
     texts = [
         Box(box.x + 7, box.y + 5, min(box.w - 10, width_of(caption, bold=True)), 12)
@@ -394,17 +395,22 @@ def _place_row(found: Layout, widths: Mapping[str, float], row: Box, gap: float)
         found.boxes[name] = row._replace(x=x, w=width)
 
 
-def _place_services(found: Layout, wanted: frozenset[str]) -> None:
+def _place_services(found: Layout, snapshot: Snapshot, wanted: frozenset[str]) -> None:
     services = [*found.inventory.services.values()]
-    shown = _first(services, MAX_SERVICES, wanted)
+    faulty, busy = {*map(finding_key, snapshot.findings)}, {e.service for e in snapshot.flows}
+    ranked = sorted(services, key=lambda each: (each.key not in faulty, each.key not in busy))
+    shown, kept = _first(services, MAX_SERVICES, frozenset()), _first(ranked, MAX_SERVICES, wanted)
     if len(shown) > 2 and shown[-2].is_system and not shown[0].is_system:
         # The user's Services stand in the middle, between the system's.
         shown.insert(0, shown.pop(-2))
+    # A notable Service takes the place of an idle one, and the others stay where they are.
+    added = (each for each in services if each in kept and each not in shown)
+    shown = [each if each in kept else next(added) for each in shown]
     widths = {
         each.key: max((width_of(each.name, 14, bold=True), *map(width_of, each.addresses))) + 40
         for each in shown
     }
     if len(shown) < len(services):
-        widths[MORE_SERVICES] = 110
+        widths = dict.fromkeys(widths, 290.0) | {MORE_SERVICES: 110}
         found.homes |= {each.key: MORE_SERVICES for each in services if each.key not in widths}
     _place_row(found, widths, Box(LEFT, 4, found.width - 2 * LEFT, found.services_end - 4), 56)
