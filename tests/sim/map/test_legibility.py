@@ -85,6 +85,16 @@ def test_both_ip_families_are_shown_and_subnets_differ() -> None:
     assert "flannel-v6.1" in shown
 
 
+def test_a_narrow_pod_shows_its_primary_address_first_and_both_if_there_is_room() -> None:
+    texts = shapes_of(grown(states_of("dual-3")["calm"], 5).frame()["scene"]).texts
+    lines: dict[str, list[str]] = {}
+    for each in texts:
+        if each.owner and each.owner.name.startswith("pod/"):
+            lines.setdefault(each.owner.name, []).append(each.name)
+    assert [each[1].count(".") for each in lines.values()] == [3] * 3, lines
+    assert any(":" in each[-1] for each in lines.values()), lines
+
+
 def test_an_address_that_does_not_fit_beside_its_pod_s_name_gets_a_second_line() -> None:
     texts = shapes_of(states_of("calico-3")["calm"].frame()["scene"]).texts
     of_pods = [each.name for each in texts if each.owner and each.owner.name.startswith("pod/")]

@@ -343,8 +343,8 @@ def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
         height, pitch = box.h - found.header - devices_height, POD_PITCH
         lines = (f"{workload_of(each.name)}…{''.join(each.addresses[:1])}" for each in pods)
         is_narrow = any(width_of(each) > box.w - indent - 46 for each in lines)
-        if (is_narrow or found.inventory.is_dual_stack) and len(pods) * (pitch + LINE) <= height:
-            pitch += LINE
+        for _ in range(is_narrow + found.inventory.is_dual_stack):
+            pitch += LINE if len(pods) * (pitch + LINE) <= height else 0
         room = int(height // pitch)
         named = _first(pods, room, wanted) if room > 0 and box.w >= 130 else []
         for index, pod in enumerate(named):

@@ -222,11 +222,11 @@ def _pod(pod: Pod, layout: Layout, places: Sequence[str]) -> Element:
     if width_of(note) + min(needed, 110, width_of(pod.name)) + 36 > box.w:
         note = ""
     room = box.w - 28 - (width_of(note) + 8 if note else 0)
-    # A tall box has a second line for the addresses that are not beside the name.
-    rest = [each for each in places if each != note and box.h > arrangement.POD_PITCH]
-    second = " · ".join(rest)
-    if width_of(second) > box.w - 16:
-        second = fit_address(max(rest, key=len), box.w - 16)
+    # A tall box has further lines for the addresses that are not beside the name.
+    rest, count = [each for each in places if each != note], int(box.h - 24) // arrangement.LINE
+    if len(rest) > count and width_of(joined := " · ".join(rest)) <= box.w - 16:
+        rest = [joined]
+    lines = [(fit_address(e, box.w - 16), 27 + n * arrangement.LINE) for n, e in enumerate(rest)]
     facts = (pod.key.replace("/", " ", 1), pod.state.word, *pod.addresses, pod.machine)
     return selectable(
         pod.key,
@@ -236,7 +236,7 @@ def _pod(pod: Pod, layout: Layout, places: Sequence[str]) -> Element:
         glyph(pod.state.tone, box.x + 12, box.y + 12),
         text(fit_pod(pod.name, room, workloads), box.x + 23, box.y + 12, "name"),
         text(note, box.right - 7, box.y + 12, f"end {_word_style(pod.state)}"),
-        text(second, box.right - 7, box.y + 27, "end faint") if second else None,
+        *(text(line, box.right - 7, box.y + y, "end faint") for line, y in lines[:count]),
         data_state=pod.state.name,
     )
 
