@@ -216,6 +216,18 @@ def test_active_services_replace_idle_ones_and_move_no_other(busy: set[int], fau
     assert all(before[each] == after[each] for each in before.keys() & after.keys())
 
 
+def test_a_partition_explains_the_drops_between_its_sides() -> None:
+    snapshot = cluster(6)
+    states: Any = snapshot.evidence.nodes
+    names = [*states]
+    for name in names:
+        states[name] = node_state(names[2:] if name in names[:2] else names[:2])
+    pairs = [*itertools.product(names[:2], names[2:]), names[3:5]]
+    flows = (Flow(f"machine/{a}", f"machine/{b}", "", "udp", 53, 1, 1, 0.602) for a, b in pairs)
+    texts = drawn(replace(snapshot, flows=tuple(flows))).itertext()
+    assert [each for each in texts if each.startswith("✕ 0")] == ["✕ 0.6 drops/s"]
+
+
 def test_up_to_forty_nodes_fit_a_projector_without_scaling() -> None:
     for nodes in (1, 3, 5, 6, 12, 30, 40):
         places = layout(cluster(nodes, 20, 3), ALL)

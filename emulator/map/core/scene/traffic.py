@@ -29,13 +29,18 @@ MAX_ARROWS: Final = 14
 MAX_ENDPOINT_LINES: Final = 10
 
 
+def two_digits(rate: float) -> str:
+    """Return a number with at most two significant digits."""
+    return f"{float(f'{rate:.2g}'):g}"
+
+
 def byte_rate(bytes_per_s: float) -> str:
     """Return a rate such as "1.2 kB/s"."""
     for unit in ("B", "kB", "MB"):
-        if bytes_per_s < 999.5:
-            return f"{bytes_per_s:.3g} {unit}/s"
+        if bytes_per_s < 995:
+            return f"{two_digits(bytes_per_s)} {unit}/s"
         bytes_per_s /= 1000
-    return f"{bytes_per_s:.3g} GB/s"
+    return f"{two_digits(bytes_per_s)} GB/s"
 
 
 def endpoints(layout: Layout, chosen: set[str], arrows: Arrows) -> Iterator[Element]:
@@ -64,10 +69,10 @@ def _legs(recent: Sequence[Flow], layout: Layout) -> dict[tuple[str, str], list[
     machines = layout.topology.of_kind("router") if isinstance(layout, FabricLayout) else ()
     routers = {key("machine", each.name) for each in machines}
     faults = layout.inventory.link_faults
-    broken = [{key("machine", name) for name in each.near | each.far} for each in faults]
     for flow in recent:
-        # The line of a faulty link stands for what its two machines lose.
-        if flow.drops_per_s and {flow.client, flow.server} in broken:
+        # The mark of a faulty link stands for what the machines on its two sides lose.
+        ends = {each.removeprefix("machine/") for each in flow[:2]}
+        if flow.drops_per_s and any(ends & each.near and ends & each.far for each in faults):
             continue
         stops = [layout.shown(each) for each in (flow.client, flow.service, flow.server)]
         # Without conntrack, routers report the drops of a session with either of its ports.
@@ -101,7 +106,7 @@ def lay_arrows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Arro
 
 def _label(found: Sequence[Flow]) -> str:
     if drops := sum(each.drops_per_s for each in found):
-        return f"✕ {drops:.3g} drops/s"
+        return f"✕ {two_digits(drops)} drops/s"
     if any(each.is_refused for each in found):
         return "✕ refused"
     return "✕ no reply" if _has_failed(found) else byte_rate(sum(e.bytes_per_s for e in found))

@@ -15,7 +15,7 @@ from podwire.emulator.map.core.scene.shapes import (
     text,
 )
 from podwire.emulator.map.core.scene.space import spots_on
-from podwire.emulator.map.core.scene.traffic import byte_rate
+from podwire.emulator.map.core.scene.traffic import byte_rate, two_digits
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element | None]:
             x, y = layout.port(card, "nic")[0], layout.lanes[0].wire - 22
             if snapshot.evidence.topology.is_routed:
                 y = layout.lanes[0].bottom + 12
-            drops = f" · {load.drops_per_s:.3g} drops/s" if load.drops_per_s else ""
+            drops = f" · {two_digits(load.drops_per_s)} drops/s" if load.drops_per_s else ""
             label = byte_rate(load.bytes_per_s) + drops
             spot = x - width_of(label) / 2 - 12, y
             yield layout.space.pill(label, [spot], "plain bad" if drops else "plain")
