@@ -122,9 +122,7 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
     """Yield the impaired links, except those to ``failed`` machines."""
     pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
     for name, node in evidence.nodes.items():
-        if name in failed:
-            continue
-        for link in node["links"]:
+        for link in () if name in failed else node["links"]:
             found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
             found += [(name, peer) for peer in link["peers"] if peer not in failed]
     machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
@@ -133,7 +131,9 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
         for near, far in sides(found):
             is_isolated = len(far) > 1 and machines <= near | far
             others = "all other machines" if is_isolated else listed(far, "machines")
-            cause = f"The link between {listed(near, 'machines')} and {others} {effect}"
+            is_clear = len(near) == 1 and (is_isolated or len(far) == 1)
+            ends = "{} and {}" if is_clear else "{} on one side and {} on the other"
+            cause = f"The link between {ends.format(listed(near, 'machines'), others)} {effect}"
             if not is_cut:
                 so = ""
             elif relays := _relays(evidence, near, far):
