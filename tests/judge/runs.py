@@ -124,8 +124,9 @@ class Judge:
         result, suspects = self._healthy.call(lambda: self._score(changes, result))
         # A repair can uncover what the other change does.
         excused: set[Flow] = set()
-        if len(changes) > 1 and any(suspects.values()):
-            for change in changes:
+        faults = [each for change in changes for each in (change, *change.parts)]
+        if len(faults) > 1 and any(suspects.values()):
+            for change in faults:
                 excused |= self._in_copy(self._healthy, functools.partial(self._effects, change))
         for tool, flows in suspects.items():
             result.scores[tool].harm += [

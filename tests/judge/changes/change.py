@@ -36,6 +36,8 @@ class Change:
     # The flows that it blocks on purpose.
     forbids: tuple[Flow, ...] = ()
     is_benign: bool = False
+    # Those of its commands that are a fault of their own.
+    parts: tuple[Change, ...] = ()
 
     def is_named_by(self, cause: str) -> bool:
         if re.search(r"cause is unknown|unknown (cause|reason)", cause, re.IGNORECASE):

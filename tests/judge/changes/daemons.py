@@ -42,6 +42,7 @@ def daemon(rng: Random, survey: Survey) -> Change:
         )
     )
     commands, namings = [stop], [(word(place.name), word(name, name.removesuffix("d")), _FAILED)]
+    parts: list[Change] = []
     sequel = rng.choice(("nothing", "new pod", "new pod", "new Service", "policy", "loss"))
     if sequel == "new pod":
         commands.append(recreate(rng.choice(("vault", "shop-a", "shop-b"))))
@@ -53,6 +54,7 @@ def daemon(rng: Random, survey: Survey) -> Change:
         loss = _loss(rng, survey, place.name)
         commands += loss.commands
         namings += loss.namings
+        parts.append(loss)
     delay_s = _KUBELET_S if name == "kubelet" else kernels.RESYNC_S
     label = f"{name} stopped, then {sequel}"
-    return Change(label, tuple(commands), tuple(namings), (place.name,), delay_s)
+    return Change(label, tuple(commands), tuple(namings), (place.name,), delay_s, parts=(*parts,))
