@@ -14,7 +14,7 @@ from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.diagnosis.matrix import trace_matrix
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
-from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.faults import CRASH, ProcessFault
 from podwire.emulator.testing.blocks import (
     block,
     check_switches,
@@ -28,15 +28,17 @@ from podwire.emulator.testing.observed import Trace
 from podwire.emulator.testing.schedule import keep_schedule, read_timetable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.matrix import Matrix
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable
+    from podwire.emulator.testing.serving.replica import Replica
 
 
 class ClusterFaults(ClusterObjects):
@@ -234,7 +236,10 @@ class ClusterFaults(ClusterObjects):
         for warning in await injector.incident_warnings(faults):
             warnings.warn(warning, RuntimeWarning, stacklevel=3)
         began_at = cluster_time()
-        await injector.add(faults)
+        with contextlib.ExitStack() as stack:
+            for replica, with_node in await self._crashed_by(faults, injector):
+                stack.enter_context(replica.crashing(with_node=with_node))
+            await injector.add(faults)
         try:
             kills = any(isinstance(each, ProcessFault) and not each.keeps_state for each in faults)
             with self._journal.fault("; ".join(map(str, faults)), began_at, kills=kills):
@@ -242,13 +247,33 @@ class ClusterFaults(ClusterObjects):
         finally:
             await (await self._injector()).heal(faults)
 
+    async def _crashed_by(
+        self, faults: Sequence[Fault], injector: Injector
+    ) -> list[tuple[Replica, bool]]:
+        """Return the served programs that faults crash, and whether their node crashes too."""
+        pods, nodes = set(), set()
+        for each in faults if self._served else ():
+            if isinstance(each, ProcessFault) and each.kind == CRASH:
+                if each.pods is not None:
+                    found = await injector._resolver.pods_of(each.pods)
+                    pods |= {(each.pods.namespace, pod["metadata"]["name"]) for pod in found}
+                elif not each.program:
+                    nodes.add(each.machine)
+        return [
+            (replica, node in nodes)
+            for (namespace, pod, node), replica in self._served.items()
+            if (namespace, pod) in pods or node in nodes
+        ]
+
     @fault
     def crash(
         self, machine: str, *, namespace: str = "default", one: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
 
-        Its connections are reset.  ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
+        Its connections are reset; a pod from ``serve`` closes them as a killed process does.
+
+        ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
         A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
         ``weave``, ``weave-npc`` and ``gossip``, depending on the network.  A client, a router, its

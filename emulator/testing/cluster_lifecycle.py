@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.objects import Objects
+    from podwire.emulator.testing.serving.replica import Replica
 
 
 def _disables_dns(file: str | os.PathLike[str]) -> bool:
@@ -63,6 +64,8 @@ class ClusterLifecycle:
         self._is_stopping = False
         self._connection: Connection | None = None
         self._journal = Journal()
+        # The programs of the open ``serve`` blocks, by namespace, pod and node.
+        self._served: dict[tuple[str, str, str], Replica] = {}
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""

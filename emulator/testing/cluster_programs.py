@@ -98,9 +98,13 @@ class ClusterPrograms(ClusterObjects):
                 found = await self.wait(f"pod/{pod}", RUNNING, namespace=namespace)
                 assert found is not None
                 addresses.append(pod_ips(found))
-                control = machines.machine(found["spec"]["nodeName"])["control"], machines.transport
+                machine = machines.machine(found["spec"]["nodeName"])
+                control = machine["control"], machines.transport
                 network = self.network(pod, namespace=namespace)
                 served.append(Replica(program, (namespace, pod), network, control, listening))
+                place = namespace, pod, machine["name"]
+                self._served[place] = served[-1]
+                stack.callback(self._served.pop, place, None)
             stack.enter_context(intercepting(self._api.client.config.server))
             await stack.enter_async_context(running(served))
             for pod, ips in zip(pods, addresses, strict=True):

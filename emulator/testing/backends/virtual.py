@@ -207,8 +207,16 @@ class _ContainerServer:
     def __init__(self, server: Any, container: Container) -> None:
         self.address = server.address
         self._server = server
-        self._living = container.beside(asyncio.Event().wait(), "server")
+        # Called as soon as the container has exited, while the pod's network still exists.
+        self.on_exit: Callable[[], None] = lambda: None
+        self._living = container.beside(self._live(), "server")
         self._living.add_done_callback(lambda _: server.close())
+
+    async def _live(self) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.on_exit()
 
     def is_serving(self) -> bool:
         """Whether it accepts connections."""
@@ -216,6 +224,7 @@ class _ContainerServer:
 
     def close(self) -> None:
         """Stop listening."""
+        self.on_exit = lambda: None
         self._living.cancel()
 
     async def wait_closed(self) -> None:

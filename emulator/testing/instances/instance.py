@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.errors import ErrorLog
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
     from concurrent.futures import ThreadPoolExecutor
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
@@ -32,7 +33,7 @@ class State(enum.Enum):
 
 
 class Killed(asyncio.CancelledError):
-    """Ends a thread of a killed instance, so that it releases its locks."""
+    """Ends a thread or a task of a killed instance, so that it releases its locks."""
 
 
 @dataclass(eq=False)
@@ -50,6 +51,15 @@ class Instance:
     sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)
     # Appends text to the container's log; any thread may call it.
     log: Callable[[str], None] = field(default=lambda text: None, repr=False)
+    # Shared by all instances of the pod.
+    errors: ErrorLog = field(default_factory=ErrorLog, repr=False)
+    # Ends the container with an exit code; only the event loop's thread may call it.
+    exit: Callable[[int], None] = field(default=lambda code: None, repr=False)
+    # In real time, socket errors may precede the report of the container's exit.  This returns
+    # when the instance is dead, or the container is known to run.
+    check_container: Callable[[], Coroutine[Any, Any, None]] | None = None
+    # Whether its node is about to crash, which resets connections instead of closing them.
+    resets_connections: bool = False
     # Whether it is dead, and its tasks and threads are being ended or have ended.
     is_unwinding: bool = False
     # Its private copy of each thread pool that it has used.
@@ -66,6 +76,11 @@ class Instance:
         context = contextvars.copy_context()
         context.run(CURRENT.set, self)
         return context
+
+    def record(self, error: BaseException) -> None:
+        """Report an exception to the test, unless it is a cancellation or the program is dead."""
+        if not (self.is_unwinding or isinstance(error, asyncio.CancelledError | SystemExit)):
+            self.errors.add_exception(error)
 
     def freeze(self) -> None:
         """Hold back all tasks, timers and callbacks until ``resume``."""
@@ -105,6 +120,13 @@ def instance_on(loop: object) -> Instance | None:
     """Return the instance of the calling code, if ``loop`` is its event loop."""
     instance = CURRENT.get()
     return instance if instance is not None and instance.loop is loop else None
+
+
+def rejection(error: Exception) -> Exception:
+    """Report to the test that a call is rejected, if served code makes it; return the error."""
+    if (instance := CURRENT.get()) is not None and not instance.is_unwinding:
+        instance.errors.add_rejection(error)
+    return error
 
 
 def in_pods(hook: Callable[..., Any]) -> Callable[..., Any]:

@@ -32,7 +32,13 @@ _ENTROPY: Final = "derives randomness from the seed"
 _CERTIFICATES: Final = "checks the dates of certificates by the virtual clock too"
 _SHARED: Final = "makes a shared client replace the pooled connection of another pod"
 _NATIVE: Final = "rejects a client whose C code would use the host's network"
+_ERRORS: Final = "reports the unhandled exceptions of served code"
 _RESTARTS: Final = "lets an application start again after its pod restarts"
+
+NOT_SIMULATED: Final = (
+    "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec sock_accept "
+    "subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom sock_sendto"
+)
 
 TABLE: Final[dict[Library, dict[str, str]]] = {
     PYTHON: {
@@ -50,6 +56,9 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: create_server create_datagram_endpoint": "listens in the pod",
         "asyncio.BaseEventLoop: set_default_executor run_in_executor": _POOLS,
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
+        "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
+        "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
+        NOT_SIMULATED: "reports the calls that virtual time rejects",
         "asyncio.Task: _log_destroy_pending": "abandons a killed task that ignores cancellation",
         "concurrent.futures.ThreadPoolExecutor: shutdown": _POOLS,
         "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": _THREADS,
@@ -77,6 +86,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
     Library("aiohttp", "3.11, 3.14"): {
         "aiohttp.AsyncResolver: resolve": f"{_LOOKUPS}, although aiodns is installed",
         "aiohttp.TCPConnector: _resolve_host": "keeps the DNS cache of a shared session to one pod",
+        "aiohttp.web.Server: request_handler": _ERRORS,
         "aiohttp.web.Application: _frozen": _RESTARTS,
         "aiohttp.web_app.CleanupContext: _exits": _RESTARTS,
     },

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.testing.backends.leftovers import create_directory
+from podwire.emulator.testing.instances.errors import failure_of, warn
 from podwire.emulator.testing.plugin.replay import plan_for, replay_of
 from podwire.emulator.testing.search.explorer import explore
 from podwire.emulator.testing.search.plan import ChaosPlan
-from podwire.emulator.testing.search.runs import Outcome, failure_of
+from podwire.emulator.testing.search.runs import Outcome
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
 from podwire.emulator.testing.search.workers import Died, Workers
 
@@ -81,6 +82,8 @@ def _search(test: VirtualTest, count: int) -> None:
     if not getattr(outcome, "is_skipped", False):
         test.item.user_properties.append(("podwire_explore", result.summary))
     if run is None or outcome is None:
+        for text in result.served_errors:
+            warn(text)
         return
     if isinstance(outcome, Died):
         test.summary = ""
@@ -159,6 +162,7 @@ def _prepare(test: VirtualTest, others: list[DirectorySnapshot]) -> Callable[[Ru
         plan = test.plan
         virtual_s = simulation.loop.time() - began_at
         recorded = ((*plan.injected,), (*plan.measured_s,), virtual_s, (*sorted(plan.hosts),))
-        return Outcome(failure, is_skipped, text, *recorded)
+        errors = tuple((each.place, each.text) for each in test.errors)
+        return Outcome(failure, is_skipped, text, *recorded, errors)
 
     return attempt

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire.emulator.testing.instances.errors import COLLECTORS, ServedError
 from podwire.emulator.testing.plugin.fault_search import run_or_search
 from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
 from podwire.emulator.testing.plugin.marker import WHERE
@@ -42,6 +43,8 @@ class VirtualTest:
         self.limit_s: int | None = settings.options.get("time_limit")
         self.summary = ""
         self.plan = ChaosPlan()
+        # Those of served code in the last run.
+        self.errors: list[ServedError] = []
         # Saved now, because other plugins replace it with a wrapper for their event loop.
         self._test = item.obj
         self._function = _async_function(item.obj)
@@ -123,9 +126,10 @@ class VirtualTest:
         self, args: tuple[Any, ...], arguments: Mapping[str, Any], describe: bool = True
     ) -> None:
         __tracebackhide__ = True
-        self.sections = {}
+        self.sections, self.errors = {}, []
         reporter = Reporter(self.item, self.cluster, describe=describe)
         async with reporter.observing():
+            COLLECTORS.append(self.errors)
             try:
                 async with ending_within(self.limit_s), contextlib.AsyncExitStack() as stack:
                     try:
@@ -134,9 +138,15 @@ class VirtualTest:
                     except (Exception, pytest.fail.Exception):
                         await reporter.describe()  # before the fixtures clean up
                         raise
+                for each in self.errors if "explore" in self.settings.options else ():
+                    if each.is_fatal:  # also in the replay of a search
+                        each.error.add_note("This error in served code fails the search.")
+                        raise each.error
             except (Exception, pytest.fail.Exception):
                 self.sections = await reporter.describe()
                 raise
+            finally:
+                COLLECTORS.pop()
 
 
 async def _until_dns(cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.testing.instances.errors import MAX_ERRORS
 from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import in_order
 from podwire.emulator.testing.search.runs import Outcome, Run
@@ -38,6 +39,8 @@ class Result(NamedTuple):
     run: Run | None = None
     outcome: Outcome | Died | None = None
     replays: bool = True
+    # The distinct errors of served code in runs that passed.
+    served_errors: tuple[str, ...] = ()
 
 
 def explore(
@@ -62,6 +65,7 @@ def explore(
         for number in range(count)
     )
     faults = skipped = 0
+    errors = {place: f"Without faults: {text}" for place, text in first.served_errors}
     reported_at = began_at
     results = workers.results(Run(each, None, limit_s, first.lengths_s) for each in seeds)
     for number, (run, outcome) in enumerate(results, 1):
@@ -76,6 +80,8 @@ def explore(
         if time.monotonic() > reported_at + PROGRESS_EVERY_S:
             reported_at = time.monotonic()
             progress(f"{number} of {count} runs passed.")
+        for place, text in outcome.served_errors if len(errors) < MAX_ERRORS else ():
+            errors.setdefault(place, f"{where}: {text}")
         faults += len(outcome.injected)
         skipped += outcome.is_skipped
     summary = f"{counted(count - skipped, 'run')} with {counted(faults, 'fault')} passed"
@@ -84,7 +90,9 @@ def explore(
         summary += "; the test has no chaos() block, so only the seed varied"
     elif not faults:
         summary += "; the chaos() block ended before any fault began"
-    return Result(summary)
+    if errors:
+        summary += f"; served code had {counted(len(errors), 'distinct error')} (see the warnings)"
+    return Result(summary, served_errors=(*errors.values(),))
 
 
 class _Shrinker:

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import sysconfig
-import traceback
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.instances.errors import is_users
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -20,11 +18,6 @@ if TYPE_CHECKING:
 # Cleanup that waits forever, or code that ignores the cancellation, is cancelled again.
 CANCEL_AGAIN_S: Final = 400.0
 MAX_SHOWN_TASKS: Final = 10
-_LIBRARIES: Final = (
-    *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
-    *(str(Path(__file__).parents[3] / name) + "/" for name in ("emulator", "agents", "podwire")),
-    "<",
-)
 
 
 class Run(NamedTuple):
@@ -46,23 +39,12 @@ class Outcome(NamedTuple):
     lengths_s: tuple[float, ...]
     virtual_s: float
     hosts: tuple[tuple[str, str], ...]
+    # The place and the description of each error in served code.
+    served_errors: tuple[tuple[str, str], ...] = ()
 
 
 class NeverEndsError(PodwireError):
     """A run reached its limit in virtual time."""
-
-
-def _is_users(filename: str) -> bool:
-    return not filename.startswith(_LIBRARIES)
-
-
-def failure_of(error: BaseException) -> str:
-    """Return what two runs have in common if they fail in the same way."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    frames = traceback.walk_tb(error.__traceback__)
-    places = [f"{f.f_code.co_filename}:{n}" for f, n in frames if _is_users(f.f_code.co_filename)]
-    return f"{type(error).__qualname__} at {places[-1] if places else 'an unknown place'}"
 
 
 def _waits_at(task: asyncio.Task[Any]) -> str:
@@ -70,7 +52,7 @@ def _waits_at(task: asyncio.Task[Any]) -> str:
     place = ""
     waiting: Any = task.get_coro()
     while inspect.iscoroutine(waiting) and (frame := waiting.cr_frame) is not None:
-        if _is_users(frame.f_code.co_filename):
+        if is_users(frame.f_code.co_filename):
             place = f"{frame.f_code.co_filename}:{frame.f_lineno} in {frame.f_code.co_name}"
         waiting = waiting.cr_await
     return place

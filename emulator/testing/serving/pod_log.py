@@ -7,7 +7,8 @@ import copy
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.instances.instance import CURRENT, State
+from podwire.emulator.testing.instances.errors import has_users_assertion, is_users
+from podwire.emulator.testing.instances.instance import CURRENT, Instance, State
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -30,7 +31,18 @@ class _Copying:
             # logging itself reports arguments that do not match the message.
             with contextlib.suppress(TypeError, ValueError, KeyError):
                 instance.log(_FORMAT.format(copy.copy(record)) + "\n")
+            _record_exception(instance, record)
         return record
+
+
+def _record_exception(instance: Instance, record: logging.LogRecord) -> None:
+    """Report a logged assertion, or an exception that a framework such as Flask has caught."""
+    error = record.exc_info[1] if isinstance(record.exc_info, tuple) else None
+    if error is None or record.name == "asyncio":  # see ``failures``
+        return
+    is_frameworks = record.levelno >= logging.ERROR and not is_users(record.pathname)
+    if is_frameworks or has_users_assertion(error):
+        instance.record(error)
 
 
 @contextlib.contextmanager

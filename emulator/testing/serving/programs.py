@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.instances.instance import is_dead
+from podwire.emulator.testing.instances.instance import CURRENT, is_dead
 from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
@@ -84,6 +84,8 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
     with _reopened(parts):
         await runner.setup()
     assert runner.server is not None
+    handler = functools.partial(_handle, runner.server.request_handler)
+    assign("aiohttp.web.Server: request_handler", runner.server, handler)
     entered = [each.cleanup_ctx._exits for each in parts]
     try:
         yield runner.server
@@ -94,6 +96,16 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
             for each, contexts in zip(parts, entered, strict=True):
                 assign("aiohttp.web_app.CleanupContext: _exits", each.cleanup_ctx, contexts)
             await runner.cleanup()
+
+
+async def _handle(handler: Callable[[Any], Awaitable[Any]], request: web.BaseRequest) -> Any:
+    """Record a handler's exception, which aiohttp turns into a response."""
+    try:
+        return await handler(request)
+    except Exception as error:
+        if (instance := CURRENT.get()) and not isinstance(error, web.HTTPException):
+            instance.record(error)
+        raise
 
 
 def _applications(application: web.Application) -> list[web.Application]:

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.emulator.cluster.client.program_pods import program_pod
+from podwire.emulator.testing.instances.freezer import can_hold
+from podwire.emulator.testing.serving.failures import ERRORS, EXITS
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
 from podwire.emulator.testing.serving.threads import threads_in_pods
 
@@ -52,7 +54,9 @@ def served_pod(
 @contextlib.asynccontextmanager
 async def running(replicas: Sequence[Replica]) -> AsyncGenerator[None]:
     """Start all replicas concurrently, and shut them down when the block exits."""
-    with threads_in_pods(), copied_to_pods():
+    loop = asyncio.get_running_loop()
+    exits = EXITS.installed(loop) if can_hold(loop) else contextlib.nullcontext()
+    with threads_in_pods(), copied_to_pods(), ERRORS.installed(loop), exits:
         async with contextlib.AsyncExitStack() as stack:
             for replica in replicas:
                 stack.push_async_callback(replica.close)

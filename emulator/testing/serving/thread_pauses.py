@@ -46,7 +46,8 @@ def _sleep(real: Any, seconds: float, /) -> None:
     pause_if_stopped()
 
 
-def _between_pauses(real: Any, /, *args: Any, **options: Any) -> Any:
+def between_pauses(real: Any, /, *args: Any, **options: Any) -> Any:
+    """Call a function that may block; a stopped thread neither enters nor leaves it."""
     if options.get("block") is False:  # logging does this while it holds a shared lock
         return real(*args, **options)
     pause_if_stopped()
@@ -59,8 +60,8 @@ def _between_pauses(real: Any, /, *args: Any, **options: Any) -> Any:
 PAUSES: Final = PatchSet(
     {
         "time: sleep": _sleep,
-        "queue.Queue: get put": _between_pauses,
-        "threading.Event: wait": _between_pauses,
+        "queue.Queue: get put": between_pauses,
+        "threading.Event: wait": between_pauses,
     },
     redirect_builtins=True,
 )

@@ -13,6 +13,7 @@ import functools
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.testing.instances.errors import has_users_assertion
 from podwire.emulator.testing.instances.instance import (
     CURRENT,
     Killed,
@@ -45,20 +46,26 @@ def _anyio_state(instance: Instance, shared: Hook, variable: object) -> Any:
     return shared(variable)
 
 
-def _in_pod(job: Callable[[], Any]) -> Callable[[], Any]:
+def _in_pod(job: Callable[[], Any], *, is_thread: bool = False) -> Callable[[], Any]:
     """Return a function that runs ``job`` in the caller's instance, when that is not stopped."""
     context = contextvars.Context()
     context.run(CURRENT.set, CURRENT.get())
 
     def run() -> Any:
         pause_if_stopped()
-        return job()
+        try:
+            return job()
+        except BaseException as error:
+            # Other exceptions of a pool's job belong to its future.
+            if (instance := CURRENT.get()) and (is_thread or has_users_assertion(error)):
+                instance.record(error)
+            raise
 
     return functools.partial(context.run, run)
 
 
 def _start(_: Instance, start: Hook, thread: Any) -> None:
-    job = _in_pod(thread.run)
+    job = _in_pod(thread.run, is_thread=True)
 
     def run() -> None:
         with contextlib.suppress(Killed):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.testing.instances.instance import instance_on
+from podwire.emulator.testing.instances.instance import instance_on, rejection
 from podwire.emulator.testing.simulation import certificates, clocks, entropy, thread_hooks
 from podwire.emulator.testing.simulation.membership import member_of
 from podwire.emulator.testing.simulation.threads import Threads
@@ -45,7 +45,7 @@ class ThreadedLoop(SimLoop):
             executor = executor or instance.default_executor
         executor = executor or self._chosen_executor or self.threads.pool(None)
         if type(executor).__name__ == "ProcessPoolExecutor":
-            raise NotSimulatedError("a process pool is not available in virtual time")
+            raise rejection(NotSimulatedError("a process pool is not available in virtual time"))
         return asyncio.wrap_future(executor.submit(func, *args), loop=self)
 
 

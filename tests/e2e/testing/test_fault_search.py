@@ -82,3 +82,58 @@ def test_a_search_reports_each_kind_of_result_and_its_failure_replays(tmp_path: 
     code, foreign = run_pytest(tmp_path, {}, "-k", "passes", *shlex.split(command)[1:])
     assert code == 4
     assert "which is not among the selected tests" in foreign
+
+
+SERVED = """
+    import asyncio, contextlib, socket
+    import pytest
+
+    pytestmark = pytest.mark.podwire(time="virtual", nodes=1, dns=False, explore=3)
+
+    async def handler(reader, writer):
+        writer.close()
+
+    async def restart(cluster, recover):
+        starts = []
+
+        async def start():
+            async def work():
+                if len(starts) > 1:
+                    recover()
+            starts.append(asyncio.create_task(work()))
+            return handler
+
+        async with cluster.serve(start, name="app", port=80):
+            async with cluster.chaos(targets=["pod/app"], faults=["crash"]):
+                await asyncio.sleep(1)
+
+    async def test_assertion(podwire_cluster):
+        def recover():
+            assert 1 == 2, "two " + "leaders"
+        await restart(podwire_cluster, recover)
+
+    async def test_rejection(podwire_cluster):
+        def recover():
+            with contextlib.suppress(Exception), socket.socket() as sock:
+                sock.bind(("127.0.0.1", 0))
+        await restart(podwire_cluster, recover)
+
+    async def test_exception(podwire_cluster):
+        await restart(podwire_cluster, lambda: {}["no" + "thing"])
+"""
+
+
+def test_a_search_reports_the_errors_of_served_code(tmp_path: Path) -> None:
+    code, out = run_pytest(tmp_path, {"test_it.py": SERVED}, "-Werror")
+    assert code == 1, out
+    assert "2 failed, 1 passed" in out
+    assert out.count("Shrunk to 1 fault") == 2
+    assert "AssertionError: two leaders" in out
+    assert "cannot use socket.bind()" in out
+    assert "passed; served code had 1 distinct error" in out
+    assert "KeyError: 'nothing'" in out
+
+    command = re.findall(r"^pytest (.*test_assertion.*)$", out, re.MULTILINE)[0]
+    code, again = run_pytest(tmp_path, {}, *shlex.split(command))
+    assert code == 1, again
+    assert "AssertionError: two leaders" in again

@@ -383,9 +383,10 @@ class SocketTable(PassiveOpen, LocalDelivery):
         return {key: each for key, each in self._connections.items() if each.state not in opening}
 
     def reset_connections(self) -> None:
-        """Reset all TCP connections, as if programs were killed."""
+        """Reset the TCP connections of killed programs; those that they have closed continue."""
         for connection in list(self._connections.values()):
-            connection.abort(errno.ECONNRESET)
+            if not connection.orphan:
+                connection.abort(errno.ECONNRESET)
 
     def forget_host(self, ip: int, died_at: float) -> None:
         """Reset the TCP connections with a host that died at a time of the clock.

@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import fcntl
 import functools
 import logging
 import os
 import socket
+import termios
 import threading
 import time
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
@@ -24,7 +26,8 @@ from podwire.emulator.testing.instances.instance import outside_pods
 from podwire.emulator.testing.serving.network import endpoints
 from podwire.emulator.testing.serving.network.errors import LOG, rejected
 from podwire.emulator.testing.serving.network.pod import check_alive, local_addresses, resolve
-from podwire.emulator.testing.serving.network.virtual_bridge import VirtualBridge
+from podwire.emulator.testing.serving.network.virtual_bridge import CHUNK_BYTES, VirtualBridge
+from podwire.emulator.testing.serving.thread_pauses import between_pauses
 from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
@@ -65,14 +68,14 @@ def lookup(instance: Instance, host: str) -> list[str]:
     """Return the addresses of a name in the pod."""
     what = f"a blocking lookup of {host!r}"
     known = local_addresses(instance, host)
-    return known or _wait(instance, what, lambda: resolve(instance, host), None)
+    return known or between_pauses(_wait, instance, what, lambda: resolve(instance, host), None)
 
 
 def connect(instance: Instance, sock: socket.socket, host: str, port: int) -> None:
     """Connect a socket from inside the pod, within the socket's timeout."""
     what = f"a blocking connection to {join_host_port(host, port)}"
-    bridge = functools.partial(_bridge, instance, host, port, sock.family)
-    near = _wait(instance, what, bridge, sock.gettimeout() or None).detach()
+    bridge = functools.partial(_bridge, instance, host, port, sock.family, sock.fileno())
+    near = between_pauses(_wait, instance, what, bridge, sock.gettimeout() or None).detach()
     try:
         os.set_blocking(near, sock.gettimeout() is None)
         os.dup2(near, sock.fileno(), inheritable=False)
@@ -125,21 +128,38 @@ def _loopback_pair() -> tuple[socket.socket, socket.socket]:
             far.close()
 
 
-async def _bridge(instance: Instance, host: str, port: int, family: int) -> socket.socket:
+async def _bridge(
+    instance: Instance, host: str, port: int, family: int, descriptor: int
+) -> socket.socket:
+    """Connect in the pod, and return the socket that will replace ``descriptor``."""
     transport = await endpoints.connect(instance, host, port, family=family)
     ends = transport.get_extra_info("sockname"), transport.get_extra_info("peername")
+    drain = functools.partial(_drain, transport, descriptor)
     if isinstance(instance.loop, SimLoop):
         virtual = VirtualBridge(instance, transport)
         _record(virtual.near, Bridge(instance, *ends, virtual))
+        transport.drain = functools.partial(drain, virtual.far, inode(virtual.near))
         return virtual.near
     with contextlib.ExitStack() as undo:
         undo.callback(transport.abort)
         near, far = outside_pods().run(_loopback_pair)
         undo.callback(near.close)
-        await _relay(instance, far, transport)
+        far = await _relay(instance, far, transport)
         undo.pop_all()
     _record(near, Bridge(instance, *ends))
+    transport.drain = functools.partial(drain, far, inode(near))
     return near
+
+
+def _drain(transport: PodTransport, descriptor: int, far: socket.socket, near_inode: int) -> bool:
+    """See ``PodTransport.drain``; the thread may have closed its descriptor."""
+    with contextlib.suppress(OSError):
+        while data := far.recv(CHUNK_BYTES):
+            transport.write(data)
+    with contextlib.suppress(OSError):
+        is_open = os.fstat(descriptor).st_ino == near_inode
+        return is_open and any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
+    return False
 
 
 def _record(sock: socket.socket, bridge: Bridge) -> None:
@@ -158,13 +178,14 @@ class _RelaySocket(socket.socket):
         super().close()
 
 
-async def _relay(instance: Instance, accepted: socket.socket, transport: PodTransport) -> None:
+async def _relay(instance: Instance, sock: socket.socket, transport: PodTransport) -> _RelaySocket:
     async def dial(factory: Callable[[], asyncio.Protocol]) -> None:
         transport.start(factory())
 
-    far = _RelaySocket(fileno=accepted.detach())
+    far = _RelaySocket(fileno=sock.detach())
     far.instance = instance
     _record(far, Bridge(instance, far.getsockname(), far.getpeername()))
     factory = Relays(LOG, logging.DEBUG).factory(dial, "blocking socket")
     relay, _ = await instance.loop.connect_accepted_socket(factory, far)
     instance.sockets[far] = lambda: outside_pods().run(relay.abort)
+    return far

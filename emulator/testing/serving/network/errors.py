@@ -7,6 +7,7 @@ import weakref
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.instances.instance import rejection
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
@@ -21,7 +22,7 @@ def owner_name(instance: Instance | None) -> str:
     return "the test" if instance is None else f"pod {instance.namespace}/{instance.pod}"
 
 
-def rejected(instance: Instance, what: str, alternative: str = "use asyncio") -> UsageError:
+def rejected(instance: Instance, what: str, alternative: str = "use asyncio") -> Exception:
     """Log and return the error for something that would bypass the pod.
 
     It is not an OSError, which applications treat as a network failure and retry or ignore.
@@ -29,7 +30,7 @@ def rejected(instance: Instance, what: str, alternative: str = "use asyncio") ->
     advice = f"{alternative}, or {RUN}" if alternative else RUN
     text = f"served code in {owner_name(instance)} cannot use {what}: {advice}"
     LOG.error("%s", text)
-    return UsageError(text)
+    return rejection(UsageError(text))
 
 
 def warn_of_subprocess(instance: Instance) -> None:
@@ -44,7 +45,7 @@ def warn_of_subprocess(instance: Instance) -> None:
         )
 
 
-def crossed(owner: Instance | None, user: Instance | None) -> UsageError:
+def crossed(owner: Instance | None, user: Instance | None) -> Exception:
     """Log and return the error for a connection that is used outside the place that opened it."""
     text = (
         f"{owner_name(user)} cannot send on a connection that {owner_name(owner)} opened: "
@@ -52,4 +53,4 @@ def crossed(owner: Instance | None, user: Instance | None) -> UsageError:
         f"to serve(), or {RUN}"
     )
     LOG.error("%s", text)
-    return UsageError(text)
+    return rejection(UsageError(text))

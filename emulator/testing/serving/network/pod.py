@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import errno
-import functools
 import ipaddress
 import socket
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.testing.instances.instance import State, outside_pods
-from podwire.emulator.testing.serving.network.errors import owner_name
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.instances.instance import Killed, State, outside_pods
+from podwire.emulator.testing.serving.thread_pauses import pause_if_stopped
 
 if TYPE_CHECKING:
     import asyncio
@@ -28,22 +27,27 @@ async def in_kernel(
 ) -> T:
     """Await a function of the pod's network, which keeps running while the pod is frozen."""
     check_alive(instance)
-    task = instance.loop.create_task(function(*args), name="pod.socket", context=outside_pods())
-    instance.sockets[task] = functools.partial(_cancel, task)
     try:
-        return await task
-    finally:
-        instance.sockets.pop(task, None)
+        return await kernel_task(instance, function(*args))
+    except (OSError, PodwireError):
+        if instance.check_container is not None:
+            await kernel_task(instance, instance.check_container())
+        raise
 
 
-def _cancel(task: asyncio.Task[Any]) -> None:
-    outside_pods().run(task.cancel)
+def kernel_task(instance: Instance, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    """Start a task outside the pod, which is cancelled when the instance dies."""
+    task = instance.loop.create_task(work, name="pod.socket", context=outside_pods())
+    instance.sockets[task] = lambda: outside_pods().run(task.cancel)
+    task.add_done_callback(instance.sockets.pop, context=outside_pods())
+    return task
 
 
 def check_alive(instance: Instance) -> None:
-    """Raise OSError if the container of an instance has exited."""
+    """Stop the caller if the container of an instance has exited; it must see no OSError."""
     if instance.state is State.DEAD:
-        raise OSError(errno.ENETDOWN, f"the container of {owner_name(instance)} has exited")
+        pause_if_stopped()
+        raise Killed
 
 
 async def resolve(instance: Instance, host: str) -> list[str]:

@@ -21,6 +21,7 @@ from podwire.emulator.testing.serving.network.pod import (
     unnamed_addresses,
 )
 from podwire.emulator.testing.serving.network.raw import RAW
+from podwire.emulator.testing.serving.thread_pauses import between_pauses
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
@@ -104,15 +105,21 @@ def _virtual(sock: socket.socket) -> VirtualBridge | None:
     return None if bridge is None else bridge.virtual
 
 
+def _in_real_time(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
+    if BRIDGES and inode(sock) in BRIDGES:
+        return between_pauses(original, sock, *args, **options)
+    return original(sock, *args, **options)
+
+
 def _in_virtual_time(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
     if (virtual := _virtual(sock)) is None:
-        return original(sock, *args, **options)
+        return _in_real_time(original, sock, *args, **options)
     return virtual.call(functools.partial(original, **options), sock, *args)
 
 
 def _sendall(original: Hook, sock: socket.socket, data: Any, *flags: int) -> None:
     if _virtual(sock) is None:
-        original(sock, data, *flags)
+        _in_real_time(original, sock, data, *flags)
         return
     rest = memoryview(data).cast("B")
     while rest:

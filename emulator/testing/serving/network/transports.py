@@ -11,13 +11,20 @@ import contextvars
 import errno
 import socket
 import struct
+import sys
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import feed
+from podwire.emulator.testing.instances.errors import LIBRARIES
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.emulator.testing.serving.network.errors import LOG, crossed
-from podwire.emulator.testing.serving.network.pod import address_infos, known_addresses, resolve
+from podwire.emulator.testing.serving.network.pod import (
+    address_infos,
+    kernel_task,
+    known_addresses,
+    resolve,
+)
 from podwire.emulator.testing.serving.network.socket_view import SocketView
 
 if TYPE_CHECKING:
@@ -60,6 +67,13 @@ class _Boundary(asyncio.BaseTransport):
             self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        check = self._instance.check_container
+        if check is None or self._is_closing or self._instance.state is State.DEAD:
+            self._lose(exc)
+        else:
+            kernel_task(self._instance, check()).add_done_callback(lambda _: self._lose(exc))
+
+    def _lose(self, exc: Exception | None) -> None:
         self._is_lost = True
         self._error = self._error or exc
         self._instance.sockets.pop(self, None)
@@ -79,6 +93,11 @@ class _Boundary(asyncio.BaseTransport):
 
     def _deliver(self) -> None:
         self._is_scheduled = False
+        if self._instance.state is State.DEAD and self._protocol is not None:
+            # Only the protocols of libraries learn of the end, which shared clients wait for.
+            module = sys.modules.get(type(self._protocol).__module__)
+            if not str(getattr(module, "__file__", "")).startswith(LIBRARIES):
+                self._protocol = None
         if self._protocol is None:
             return
         try:
@@ -127,7 +146,7 @@ class _Boundary(asyncio.BaseTransport):
         self._call("abort")
 
     def _kill(self) -> None:
-        """Reset the connection because the program has exited, unless the program closed it."""
+        """Close the socket because the program has exited."""
         if not self._is_closing:
             self.abort()
 
@@ -161,6 +180,9 @@ class PodTransport(_Boundary, asyncio.Transport):
         self._is_full = False
         self._is_writing_paused = False
         self._has_paused_protocol = False
+        # Called when the program dies, if another buffer lies between it and this transport: it
+        # writes what the program has sent, and returns whether that buffer has unread input.
+        self.drain: Callable[[], bool] = lambda: False
 
     # -- from the network --------------------------------------------------------------------------
 
@@ -243,6 +265,17 @@ class PodTransport(_Boundary, asyncio.Transport):
             self.abort()
         else:
             super().close()
+
+    def _kill(self) -> None:
+        """End the connection as Linux does: with FIN, or with RST if input is unread."""
+        if self._is_closing:
+            return
+        is_unaccepted = self.on_accept is not None and self._protocol is None
+        has_unread = self._instance.context().run(self.drain) or self._unread_bytes
+        if has_unread or is_unaccepted or self._instance.resets_connections:
+            self.abort()
+        else:
+            self.close()
 
     def is_reading(self) -> bool:
         return self._is_reading and not self._is_closing

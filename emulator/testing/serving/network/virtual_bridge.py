@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
-import os
 import socket
 import ssl
 import threading
@@ -29,8 +27,8 @@ class VirtualBridge(asyncio.Protocol):
     """Copies data between a connection in the pod and the socket ``near``."""
 
     def __init__(self, instance: Instance, transport: PodTransport) -> None:
-        self.near, self._far = socket.socketpair()
-        self._far.setblocking(False)
+        self.near, self.far = socket.socketpair()
+        self.far.setblocking(False)
         self._instance = instance
         self._context = instance.context()
         self._transport = transport
@@ -41,7 +39,7 @@ class VirtualBridge(asyncio.Protocol):
         self._is_paused = False
         self._is_closed = False
         self._error: Exception | None = None
-        instance.sockets[self] = self._kill
+        instance.sockets[self] = self._end
         transport.start(self)
 
     # -- in the thread -----------------------------------------------------------------------------
@@ -98,7 +96,7 @@ class VirtualBridge(asyncio.Protocol):
         self._copy()
 
     def _copy(self) -> None:
-        if self._far.fileno() < 0:
+        if self.far.fileno() < 0:
             return
         with contextlib.suppress(OSError):
             self._copy_to_pod()
@@ -110,7 +108,7 @@ class VirtualBridge(asyncio.Protocol):
 
     def _copy_to_pod(self) -> None:
         while self._is_closed or not self._is_paused:
-            if not (data := self._far.recv(CHUNK_BYTES)):
+            if not (data := self.far.recv(CHUNK_BYTES)):
                 self._transport.write_eof()
                 return
             self._transport.write(data)
@@ -118,18 +116,14 @@ class VirtualBridge(asyncio.Protocol):
 
     def _copy_to_thread(self) -> None:
         while self._unread:
-            del self._unread[: self._far.send(self._unread)]
+            del self._unread[: self.far.send(self._unread)]
             self._changed.set()
         self._transport.resume_reading()
         if self._has_eof:
-            self._far.shutdown(socket.SHUT_WR)
+            self.far.shutdown(socket.SHUT_WR)
             self._changed.set()
-
-    def _kill(self) -> None:
-        self._error = OSError(errno.ECONNRESET, os.strerror(errno.ECONNRESET))
-        self._end()
 
     def _end(self) -> None:
         self._instance.sockets.pop(self, None)
-        self._far.close()
+        self.far.close()
         self._changed.set()

@@ -1,0 +1,78 @@
+"""Intercepts the exits, unhandled exceptions and rejected calls of served code on an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import traceback
+from typing import Any, Final
+
+from podwire.emulator.net.sim.loop import NotSimulatedError
+from podwire.emulator.testing.instances.errors import has_users_assertion
+from podwire.emulator.testing.instances.instance import CURRENT, Instance, rejection
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
+from podwire.emulator.testing.patches.table import NOT_SIMULATED
+from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
+
+MAIN_TASK: Final = "served.main"
+
+
+def _run_once(original: Hook) -> None:
+    """End the container whose task or callback raises SystemExit, instead of the loop."""
+    try:
+        original()
+    except SystemExit as error:
+        frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+        step = next((each for each in frames if each.f_code is asyncio.Handle._run.__code__), None)
+        if step is None or (instance := step.f_locals["self"]._context.get(CURRENT)) is None:
+            raise
+        if isinstance(error.code, int | None):
+            instance.exit((error.code or 0) & 0xFF)
+        else:
+            instance.log(f"{error.code}\n")
+            instance.exit(1)
+
+
+def _create_task(original: Hook, *args: Any, **options: Any) -> Any:
+    task, context = original(*args, **options), options.get("context")
+    if (instance := CURRENT.get() if context is None else context.get(CURRENT)) is not None:
+        task.add_done_callback(functools.partial(_ended, instance), context=contextvars.Context())
+    return task
+
+
+def _ended(instance: Instance, task: Any) -> None:
+    if (error := task._exception) is None:  # ``exception()`` marks it as retrieved
+        return
+    if isinstance(error, SystemExit) or instance.is_unwinding:
+        task.exception()
+    elif has_users_assertion(error) and task.get_name() not in (MAIN_TASK, LIFESPAN_TASK):
+        instance.record(error)  # even if it is awaited, as ``gather`` can hide it
+    else:
+        instance.errors.add_failed_task(task)
+
+
+def _call_exception_handler(original: Hook, context: dict[str, Any]) -> None:
+    own = getattr(context.get("handle"), "_context", None)
+    instance = CURRENT.get() if own is None else own.get(CURRENT)
+    # The garbage collector reports futures, in the context of whatever code happens to run.
+    if instance is not None and context.get("exception") and "future" not in context:
+        instance.record(context["exception"])
+    original(context)
+
+
+def _not_simulated(original: Hook, *args: Any, **options: Any) -> Any:
+    try:
+        return original(*args, **options)
+    except NotSimulatedError as error:
+        raise rejection(error) from None
+
+
+EXITS: Final = PatchSet({"asyncio.BaseEventLoop: _run_once": _run_once})
+ERRORS: Final = PatchSet(
+    {
+        "asyncio.BaseEventLoop: create_task": _create_task,
+        "asyncio.BaseEventLoop: call_exception_handler": _call_exception_handler,
+        NOT_SIMULATED: _not_simulated,
+    }
+)

@@ -1,0 +1,85 @@
+"""Small programs that run unchanged as a process and as served code.
+
+Each connects to a peer, sends half a reply, and obeys the commands that it reads.  What it does
+goes to a file, which stands for its disk.  As a script: ``mortal_programs.py NAME HOST PORT FILE``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from typing import Any
+
+GREETING = b"half of the reply"
+
+
+class Program:
+    def __init__(self, host: str, port: str, disk: str) -> None:
+        self.peer, self.disk = (host, int(port)), disk
+
+    def note(self, text: str) -> None:
+        with open(self.disk, "a") as file:
+            file.write(f"{text}\n")
+
+    def obey(self, command: bytes, send: Any) -> None:
+        self.note(f"read {command!r}")
+        send(b"!")
+        if command == b"x":
+            sys.exit(3)
+
+    async def stream(self) -> None:
+        reader, writer = await asyncio.open_connection(*self.peer)
+        writer.write(GREETING)
+        try:
+            while True:
+                self.obey(await reader.readexactly(1), writer.write)
+        except (OSError, EOFError) as error:
+            self.note(f"except {error!r}")
+
+    async def protocol(self) -> None:
+        program = self
+
+        class Protocol(asyncio.Protocol):
+            def connection_made(self, transport: Any) -> None:
+                self.transport = transport
+                transport.write(GREETING)
+
+            def data_received(self, data: bytes) -> None:
+                program.obey(data, self.transport.write)
+
+            def connection_lost(self, exc: Exception | None) -> None:
+                program.note("connection_lost")
+
+        await asyncio.get_running_loop().create_connection(Protocol, *self.peer)
+        await asyncio.Event().wait()
+
+    async def thread(self) -> None:
+        await asyncio.to_thread(self._blocking, lambda sock: None)
+
+    def _blocking(self, until_readable: Any) -> None:
+        with socket.create_connection(self.peer) as sock:
+            sock.sendall(GREETING)
+            try:
+                while True:
+                    until_readable(sock)
+                    if not (command := sock.recv(1)):
+                        raise EOFError
+                    self.obey(command, sock.sendall)
+            except (OSError, EOFError) as error:
+                self.note(f"except {error!r}")
+
+    async def deaf_stream(self) -> None:
+        _, writer = await asyncio.open_connection(*self.peer)
+        writer.transport.pause_reading()  # type: ignore[attr-defined]
+        writer.write(GREETING)
+        await asyncio.Event().wait()
+
+    async def deaf_thread(self) -> None:
+        with await asyncio.to_thread(socket.create_connection, self.peer) as sock:
+            await asyncio.to_thread(sock.sendall, GREETING)
+            await asyncio.Event().wait()
+
+
+if __name__ == "__main__":
+    asyncio.run(getattr(Program(*sys.argv[2:]), sys.argv[1])())
