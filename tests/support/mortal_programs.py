@@ -7,6 +7,7 @@ goes to a file, which stands for its disk.  As a script: ``mortal_programs.py NA
 from __future__ import annotations
 
 import asyncio
+import select
 import socket
 import sys
 from typing import Any
@@ -56,6 +57,12 @@ class Program:
 
     async def thread(self) -> None:
         await asyncio.to_thread(self._blocking, lambda sock: None)
+
+    async def selecting(self) -> None:
+        def until_readable(sock: socket.socket) -> None:
+            self.note(f"readable: {len(select.select([sock], [], [], 600)[0])}")
+
+        await asyncio.to_thread(self._blocking, until_readable)
 
     def _blocking(self, until_readable: Any) -> None:
         with socket.create_connection(self.peer) as sock:

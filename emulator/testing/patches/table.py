@@ -48,6 +48,8 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "socket.socket: setsockopt": "ignores TCP options on the Unix sockets of virtual time",
         "socket.socket: recv recv_into recvfrom recvmsg shutdown": _WAITS,
         "socket.socket: send sendall sendmsg sendfile": _SOCKET_IO,
+        "select: select poll": f"{_WAITS}, and {_PAUSES}",
+        "select.epoll: poll": f"{_WAITS}, and {_PAUSES}",
         "ssl.SSLSocket: read do_handshake unwrap": _WAITS,
         "ssl.SSLSocket: send write": _SOCKET_IO,
         "asyncio.BaseEventLoop: getaddrinfo getnameinfo": _LOOKUPS,

@@ -26,6 +26,7 @@ STEPS = {
     "stream": ("a kill", "a terminate", "stop a resume kill", "stop kill", "stop a kill", "x"),
     "protocol": ("a kill", "a terminate", "x"),
     "thread": ("a kill", "a terminate", "stop a resume kill", "stop a kill", "x"),
+    "selecting": ("a kill", "stop a kill"),
     "deaf_stream": ("a kill",),
     "deaf_thread": ("kill", "a kill"),
 }

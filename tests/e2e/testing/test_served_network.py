@@ -8,10 +8,13 @@ import http.client
 import importlib
 import multiprocessing
 import multiprocessing.pool
+import select
+import selectors
 import socket
 import ssl
 import subprocess
 import sys
+import time
 import urllib.request
 from socket import gethostbyname
 from typing import TYPE_CHECKING, Any
@@ -260,6 +263,39 @@ def test_threads_use_the_pod_and_its_faults(run: Callable[[Check], None]) -> Non
                     await inside(lambda: asyncio.wait_for(asyncio.open_connection(a, 80), 0.2))
                 with pytest.raises(TimeoutError):
                     await inside(lambda: asyncio.to_thread(socket.create_connection, (a, 80), 0.2))
+
+    run(check)
+
+
+def test_threads_wait_for_readiness(run: Callable[[Check], None]) -> None:
+    async def slow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while await reader.read(1):
+            await asyncio.sleep(0.1)
+            writer.write(b"!")
+        writer.close()
+
+    def wait() -> None:
+        kinds = selectors.SelectSelector, selectors.PollSelector, selectors.EpollSelector
+        with socket.create_connection(("slow", 7)) as sock:
+            for kind in kinds:
+                with kind() as selector:
+                    selector.register(sock, selectors.EVENT_READ)
+                    began = time.monotonic()
+                    assert not selector.select(0.05)
+                    assert time.monotonic() - began > 0.049
+                    for timeout in (30, None):
+                        sock.sendall(b"?")
+                        assert selector.select(timeout)
+                        assert select.select([sock], [sock], [], 0) == ([sock], [sock], [])
+                        assert sock.recv(1) == b"!"
+                    assert time.monotonic() - began < 30
+        command = (sys.executable, "-IS", "-c", "print(1)")
+        assert subprocess.run(command, capture_output=True, check=True).stdout == b"1\n"
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(slow, name="slow", port=7), pod(cluster, "a") as (inside, _):
+            await inside(lambda: asyncio.to_thread(wait))
+            await inside(lambda: asyncio.to_thread(asyncio.run, asyncio.sleep(0.1)))
 
     run(check)
 

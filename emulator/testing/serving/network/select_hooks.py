@@ -1,0 +1,71 @@
+"""Lets served code wait in ``select``, ``poll`` and ``epoll``, on which ``selectors`` builds."""
+
+from __future__ import annotations
+
+import math
+import sys
+from traceback import walk_stack
+from typing import Any, Final
+
+from podwire.emulator.testing.instances.instance import in_pods
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
+from podwire.emulator.testing.serving.thread_pauses import between_pauses
+from podwire.emulator.testing.simulation.membership import THREAD
+
+# These modules wait for other processes, which run in real time.
+PROCESS_MODULES: Final = ("subprocess", "multiprocessing.connection")
+
+
+def _wait(call: Hook, timeout_s: float | None) -> Any:
+    """Return ``call(timeout_s)``; in virtual time, the scheduler repeats ``call(0)`` instead."""
+    timeout_s = None if timeout_s is None or timeout_s < 0 else timeout_s
+    callers = (frame.f_globals.get("__name__") for frame, _ in walk_stack(sys._getframe()))
+    simulation = THREAD.simulation
+    if simulation is None or timeout_s == 0 or any(each in PROCESS_MODULES for each in callers):
+        return between_pauses(call, timeout_s)
+    result = call(0)
+
+    def is_ready() -> bool:
+        nonlocal result
+        try:
+            result = result if any(result) else call(0)  # an edge is reported only once
+        except (OSError, ValueError):  # another thread has closed a descriptor
+            return True
+        return any(result)
+
+    if not any(result):
+        simulation.threads.wait(is_ready, simulation.loop.time() + (timeout_s or math.inf))
+    return result if any(result) else call(0 if THREAD.simulation else timeout_s)
+
+
+def _select(_: object, original: Hook, r: Any, w: Any, x: Any, timeout: Any = None, /) -> Any:
+    lists = [*r], [*w], [*x]
+    if timeout is not None and timeout < 0:
+        raise ValueError("timeout must be non-negative")
+    return _wait(lambda seconds: original(*lists, seconds), timeout)
+
+
+def _epoll(_: object, original: Hook, epoll: Any, timeout: Any = None, maxevents: int = -1) -> Any:
+    return _wait(lambda seconds: original(epoll, seconds, maxevents), timeout)
+
+
+class _Poll:
+    """Wraps the result of ``select.poll()``, whose class has no name that could be patched."""
+
+    def __init__(self, _: object, create: Hook) -> None:
+        self._real = real = create()
+        self.register, self.modify, self.unregister = real.register, real.modify, real.unregister
+
+    def poll(self, milliseconds: float | None = None, /) -> Any:
+        timeout_s = milliseconds and milliseconds / 1000
+        return _wait(lambda seconds: self._real.poll(seconds and seconds * 1000), timeout_s)
+
+
+SELECT: Final = PatchSet(
+    {
+        "select: select": in_pods(_select),
+        "select: poll": in_pods(_Poll),
+        "select.epoll: poll": in_pods(_epoll),
+    },
+    redirect_builtins=True,
+)
