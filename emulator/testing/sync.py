@@ -11,6 +11,8 @@ import contextlib
 import inspect
 import json
 import threading
+import warnings
+import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
@@ -263,13 +265,17 @@ def _method(name: str, method: Callable[..., Any]) -> Callable[..., Any] | None:
         return self._do(getattr(self._cluster, name)(*args, **options))
 
     @contextlib.contextmanager
-    def enter(self: SyncCluster, /, *args: Any, **options: Any) -> Generator[Any]:
+    def enter(self: SyncCluster, args: Any, options: Any, on_use: Any) -> Generator[Any]:
+        on_use()
         with self._within(lambda: getattr(self._cluster, name)(*args, **options)) as value:
             yield SyncProcess(value, self._do) if _PROCESS in result else value
 
     def block(self: SyncCluster, /, *args: Any, **options: Any) -> Any:
         _bound(block, self, *args, **options)  # wrong arguments fail before the block is entered
-        return enter(self, *args, **options)
+        manager = enter(self, args, options, lambda: warning.detach())
+        text = f"cluster.{name}(…) had no effect: use 'with cluster.{name}(…):'"
+        warning: Any = weakref.finalize(manager, warnings.warn, text, RuntimeWarning, 2)
+        return manager
 
     doc = f"{_summary(method)}  See ``Cluster.{name}``."
     if inspect.iscoroutinefunction(method):
