@@ -99,7 +99,8 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
     Library("redis", "8.2"): {"redis.connection.AbstractConnection: connect": _SHARED},
     Library("urllib3", "2.8"): {"urllib3.connectionpool: is_connection_dropped": _SHARED},
     Library("aiodns", "3.5, 4.0"): {
-        "aiodns.DNSResolver: getaddrinfo gethostbyname gethostbyaddr query query_dns": _NATIVE
+        "aiodns.DNSResolver: getaddrinfo gethostbyname gethostbyaddr query query_dns": _NATIVE,
+        "aiodns.DNSResolver: getnameinfo": _NATIVE,
     },
     Library("grpcio", "1.85, 1.86"): {
         "grpc._channel.Channel: __init__": _NATIVE,

@@ -15,6 +15,7 @@ import ssl
 import subprocess
 import sys
 import time
+import types
 import urllib.request
 from socket import gethostbyname
 from typing import TYPE_CHECKING, Any
@@ -450,6 +451,19 @@ def test_a_native_client_is_rejected_if_imported_late(
                 await inside(connect)
             assert await connect() == "host"
         assert sys.meta_path == finders
+
+    in_virtual_time(check)
+
+
+def test_a_reverse_lookup_with_aiodns_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    methods = ("getaddrinfo", "gethostbyname", "gethostbyaddr", "query", "query_dns", "getnameinfo")
+    resolver: Any = type("DNSResolver", (), dict.fromkeys(methods, lambda *_: asyncio.sleep(0)))
+    monkeypatch.setitem(sys.modules, "aiodns", types.SimpleNamespace(DNSResolver=resolver))
+
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (inside, address):
+            with pytest.raises(UsageError, match="aiodns, whose C code"):
+                await inside(lambda: resolver().getnameinfo((address, 80)))
 
     in_virtual_time(check)
 

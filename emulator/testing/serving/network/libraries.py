@@ -98,7 +98,7 @@ LIBRARIES: Final = PatchSet(
         "httpcore._backends.sync.SyncStream: get_extra_info": _stream_info,
         "redis.connection.AbstractConnection: connect": _connect_redis,
         "aiodns.DNSResolver: getaddrinfo gethostbyname gethostbyaddr": _rejected("aiodns"),
-        "aiodns.DNSResolver: query query_dns": _rejected("aiodns"),
+        "aiodns.DNSResolver: query query_dns getnameinfo": _rejected("aiodns"),
         "grpc._channel.Channel: __init__": _rejected("grpc"),
         "grpc.aio._channel.Channel: __init__": _rejected("grpc"),
         # ``connect`` calls it first; ``psycopg.connect`` is bound during the import.
