@@ -35,8 +35,10 @@ class Program:
         try:
             while True:
                 self.obey(await reader.readexactly(1), writer.write)
-        except (OSError, EOFError) as error:
+        except (OSError, EOFError, asyncio.CancelledError) as error:
             self.note(f"except {error!r}")
+        finally:
+            self.note("finally")
 
     async def protocol(self) -> None:
         program = self
@@ -75,6 +77,8 @@ class Program:
                     self.obey(command, sock.sendall)
             except (OSError, EOFError) as error:
                 self.note(f"except {error!r}")
+            finally:
+                self.note("finally")
 
     async def deaf_stream(self) -> None:
         _, writer = await asyncio.open_connection(*self.peer)

@@ -48,10 +48,9 @@ class Instance:
     addresses: tuple[str, ...] = field(default=(), kw_only=True)
     state: State = State.RUNNING
     # Its open sockets, each with the function that closes it when the instance dies.
-    sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)
+    sockets: dict[object, Callable[[], object]] = field(default_factory=dict, repr=False)
     # Appends text to the container's log; any thread may call it.
     log: Callable[[str], None] = field(default=lambda text: None, repr=False)
-    # Shared by all instances of the pod.
     errors: ErrorLog = field(default_factory=ErrorLog, repr=False)
     # Ends the container with an exit code; only the event loop's thread may call it.
     exit: Callable[[int], None] = field(default=lambda code: None, repr=False)
@@ -60,6 +59,8 @@ class Instance:
     check_container: Callable[[], Coroutine[Any, Any, None]] | None = None
     # Whether its node is about to crash, which resets connections instead of closing them.
     resets_connections: bool = False
+    # Whether it was killed, rather than exiting or being shut down.
+    has_crashed: bool = False
     # Whether it is dead, and its tasks and threads are being ended or have ended.
     is_unwinding: bool = False
     # Its private copy of each thread pool that it has used.

@@ -61,6 +61,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
         "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
         NOT_SIMULATED: "reports the calls that virtual time rejects",
+        "asyncio.Handle: _callback": "skips the cleanup blocks of crashed code, with sys.settrace",
         "asyncio.Task: _log_destroy_pending": "abandons a killed task that ignores cancellation",
         "concurrent.futures.ThreadPoolExecutor: shutdown": _POOLS,
         "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": _THREADS,

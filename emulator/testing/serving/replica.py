@@ -168,6 +168,7 @@ class Replica:
         """End the container because its program has exited."""
         if run is self._living():
             self._on_exit(run)
+            run.instance.has_crashed = False
             text = f"the program of pod/{self._pod} exited with code {code} while it started"
             self._fail_start(PodwireError(text))
             # After the lines that wait for the log.
@@ -232,9 +233,10 @@ class Replica:
             )
 
     def _kill(self) -> None:
-        if self._runs:
+        if run := self._living():
             self._errors.settle()
-            self._runs[-1].kill()
+            run.instance.has_crashed = not self._is_closing
+            run.kill()
         if self._serving is not None:
             self._serving.cancel()
 

@@ -8,9 +8,11 @@ without network access, and takes no virtual time.
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.cleanup import call_without_cleanup
 from podwire.emulator.testing.instances.instance import CURRENT
 from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.serving.threads import end_threads
@@ -49,6 +51,10 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
                 cancelled[task] = None
             freezer.release(loop, instance)
             for _ in range(ITERATIONS):
+                for each in freezer.callbacks(loop, CURRENT, instance):
+                    if instance.has_crashed and not each.cancelled():
+                        run = functools.partial(call_without_cleanup, each._callback)
+                        assign("asyncio.Handle: _callback", each, run)
                 await asyncio.sleep(0)
                 _drop_callbacks(instance)
     finally:

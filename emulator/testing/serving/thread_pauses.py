@@ -12,7 +12,8 @@ import math
 import time
 from typing import Any, Final
 
-from podwire.emulator.testing.instances.instance import CURRENT, Killed, State
+from podwire.emulator.testing.instances.cleanup import killed_thread
+from podwire.emulator.testing.instances.instance import CURRENT, State
 from podwire.emulator.testing.patches.installer import PatchSet
 from podwire.emulator.testing.simulation.membership import THREAD
 
@@ -27,7 +28,7 @@ def pause_if_stopped() -> None:
         return
     while instance.state is not State.RUNNING:
         if instance.is_unwinding or instance.loop.is_closed():
-            raise Killed
+            raise killed_thread()
         if THREAD.simulation is not None:
             THREAD.simulation.threads.wait(lambda: True, math.inf)
         else:

@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.interrupts import request_exit
 from podwire.emulator.net.sim.loop import StalledError
-from podwire.emulator.testing.instances.instance import CURRENT, Killed, State
+from podwire.emulator.testing.instances.cleanup import killed_thread
+from podwire.emulator.testing.instances.instance import CURRENT, State
 from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.simulation.membership import THREAD, member_of
 
@@ -146,7 +147,7 @@ class Threads:
             worker.paused.release()
             _acquire(worker.resumed)
             if worker.is_stopped and not worker.is_released:
-                raise Killed
+                raise killed_thread()
         if worker.is_released:
             THREAD.leave()
             if worker.call_began is not None:

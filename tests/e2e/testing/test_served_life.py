@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 from unittest.mock import ANY
@@ -280,6 +282,71 @@ def test_programs_that_cannot_start_are_reported() -> None:
                     pass
 
     simulate(check)
+
+
+def test_crashed_code_releases_its_locks_and_runs_no_cleanup(run: Run) -> None:
+    ran: list[str] = []
+    holders: list[str] = []
+    tasks: list[asyncio.Task[None]] = []
+    lock, manual, thread_lock = asyncio.Lock(), asyncio.Lock(), threading.Lock()
+
+    @contextlib.asynccontextmanager
+    async def transaction() -> AsyncGenerator[None]:
+        try:
+            yield
+        finally:
+            ran.append("rollback")
+
+    async def releasing() -> None:
+        await manual.acquire()
+        try:
+            holders.append("manual")
+            await asyncio.sleep(9999)
+        finally:
+            manual.release()
+
+    async def nested() -> None:
+        try:
+            async with lock, transaction(), asyncio.TaskGroup() as group:
+                group.create_task(releasing())
+                try:
+                    holders.append("lock")
+                    with contextlib.suppress(asyncio.CancelledError):
+                        await asyncio.sleep(9999)
+                    ran.append("continued")
+                except BaseException:
+                    ran.append("except")
+                    raise
+                finally:
+                    ran.append("inner")
+        finally:
+            with contextlib.nullcontext(ran.append("with")):  # type: ignore[func-returns-value]
+                ran.append("outer")
+
+    def blocking() -> None:
+        try:
+            with thread_lock:
+                holders.append("thread")
+                time.sleep(9999)
+        finally:
+            ran.append("thread")
+
+    def start() -> Any:
+        tasks.append(asyncio.create_task(nested()))
+        tasks.append(asyncio.create_task(asyncio.to_thread(blocking)))
+        return Ticker()
+
+    async def check(cluster: Cluster) -> None:
+        tracer = sys.gettrace()
+        async with cluster.serve(start, name="app", port=80):
+            await until(lambda: len(holders) == 3)
+            async with cluster.crash("app=app"):
+                pass
+            await until(lambda: len(holders) == 6)
+            assert (ran, sys.gettrace()) == ([], tracer)
+        await until(lambda: {"outer", "thread"} <= {*ran})  # a shutdown does clean up
+
+    run(check)
 
 
 def test_threads_belong_to_the_pod_that_gives_them_work() -> None:

@@ -1,0 +1,59 @@
+"""Skips the ``finally`` and ``except`` blocks of crashed code, which unwinds to release its locks.
+
+A trace function raises an exception at each line of the code under test, except where a ``with``
+statement exits.  Libraries clean up as usual.
+"""
+
+from __future__ import annotations
+
+import dis
+import functools
+import sys
+import traceback
+import weakref
+from typing import Any, Final
+
+from podwire.emulator.testing.instances.errors import is_users
+from podwire.emulator.testing.instances.instance import CURRENT, Killed
+
+# Libraries and the garbage collector call these, and must be able to continue.
+HARMLESS: Final = ("__del__", "__eq__", "__hash__", "__repr__")
+
+
+def call_without_cleanup(callback: Any, *args: Any) -> None:
+    """Run a callback of a dead instance."""
+    previous = sys.gettrace()
+    sys.settrace(_on_call)
+    try:
+        callback(*args)
+    finally:
+        sys.settrace(previous)
+
+
+def killed_thread() -> Killed:
+    """Return the exception that ends the calling thread of a dead instance."""
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        _trace(frame)
+    return Killed()
+
+
+def _trace(frame: Any) -> None:
+    if tracer := _on_call(frame):
+        sys.settrace(_on_call)
+        frame.f_trace = tracer
+
+
+def _on_call(frame: Any, *_: object) -> Any:
+    instance, code = CURRENT.get(), frame.f_code
+    is_crashed = instance is not None and instance.has_crashed and is_users(code.co_filename)
+    # A lock that only ``finally`` releases would otherwise block the next instance forever.
+    is_spared = "release" in code.co_names or code.co_name in HARMLESS
+    return functools.partial(_on_event) if is_crashed and not is_spared else None
+
+
+def _on_event(frame: Any, event: str, _: object) -> None:
+    following = frame.f_code.co_code[frame.f_lasti : frame.f_lasti + 4 : 2]
+    if event == "line" and dis.opmap["WITH_EXCEPT_START"] not in following:
+        # Python removes a trace function that raises, but outer blocks must be skipped too.
+        weakref.finalize(frame.f_trace, _trace, frame)
+        raise GeneratorExit if isinstance(sys.exception(), GeneratorExit) else Killed
