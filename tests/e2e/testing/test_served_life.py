@@ -349,6 +349,65 @@ def test_crashed_code_releases_its_locks_and_runs_no_cleanup(run: Run) -> None:
     run(check)
 
 
+def test_an_exit_in_a_handler_or_a_hook_ends_only_the_container() -> None:
+    async def handle(request: web.Request) -> web.Response:
+        sys.exit("lost the lease")
+
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        assert scope["type"] == "http"
+        sys.exit(258)
+
+    async def exit_now(_: web.Application) -> None:
+        sys.exit(5)
+
+    async def check(cluster: Cluster) -> None:
+        app, starting, stopping = web.Application(), web.Application(), web.Application()
+        app.router.add_get("/", handle)
+        starting.on_startup.append(exit_now)
+        stopping.on_cleanup.append(exit_now)
+        programs: Any = [(app, 1), (asgi, 2), (lambda environ, start_response: sys.exit(), 0)]
+        for program, code in programs:
+            async with cluster.serve(program, name="app", port=80), cluster.session() as http:
+                with pytest.raises(aiohttp.ClientError):
+                    await http.get("http://app/")
+                exited = "jsonpath={.status.containerStatuses[0].lastState.terminated.exitCode}"
+                await cluster.wait("pod/app", f"{exited}={code}")
+                await cluster.wait("pod/app")
+                log = await cluster.logs("app", previous=True)
+                assert log == ("lost the lease\n" if program is app else "")
+        with pytest.raises(PodwireError, match="exited with code 5 while it started"):
+            async with cluster.serve(starting, name="app", port=80):
+                pass
+        async with cluster.serve(stopping, name="app", port=80):
+            pass
+
+    simulate(check)
+
+
+def test_a_pending_connection_does_not_fail_when_its_pod_crashes(run: Run) -> None:
+    ran: list[object] = []
+
+    async def check(cluster: Cluster) -> None:
+        async def connect(address: str) -> None:
+            try:
+                ran.append("connecting")
+                await asyncio.open_connection(address, 80)
+            except OSError as error:
+                ran.append(error)
+
+        def start() -> Any:
+            ran.append(asyncio.create_task(connect(address)))
+            return Ticker()
+
+        async with cluster.serve(Ticker(), name="db", port=80), cluster.cut("db"):
+            address = (await cluster.get("pod/db"))["status"]["podIP"]
+            async with cluster.serve(start, name="app", port=80), cluster.crash("service/app"):
+                await cluster.wait("pod/app", "condition=Ready=False")
+                assert ran[1:] == ["connecting"]
+
+    run(check)
+
+
 def test_threads_belong_to_the_pod_that_gives_them_work() -> None:
     found: list[str | None] = []
 
