@@ -123,13 +123,14 @@ class ProtocolReport:
         state, tone, text, update, via, (label, since, until, about) = new
         routine, news = self._is_behind, {}
         if routine and update:
-            text = f"{self.node} knows that {update}"
+            news = {"update": update}
+            text = text if peer == self.node else f"{self.node} knows that {update}"
         elif update != old.update:
             news = {"update": update, "source": "" if peer == self.node else source}
             if news["source"] and state == old.state:
                 text = f"{self.node} learns from {source} that {update}"
-        if peer == self.node and news:
-            self.add("note", label=state, tone=tone, text=text, **news)
+        if peer == self.node and update != old.update:
+            self.add("note", label=state, tone=tone, text=text, routine=routine, **news)
         elif peer != self.node and (state, tone, update) != (old.state, old.tone, old.update):
             self.add("belief", peer, state=state, tone=tone, text=text, routine=routine, **news)
         if via != old.via:

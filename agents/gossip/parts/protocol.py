@@ -82,6 +82,8 @@ class GossipWatcher:
         if name == node and record.incarnation == self._member().refuted_with:
             belief = belief._replace(state="refuted")
             text = f"{node} hears that it is presumed down, and refutes that: {update}"
+        elif name == node:
+            text = f"{node} announces: {update}"
         elif record.state is MemberState.DEAD and not source:
             text = f"{node} declares {name} failed: it did not refute the suspicion in time"
         elif suspicion := self._member().suspicion(name):

@@ -63,11 +63,16 @@ def halves(names: list[str]) -> tuple[str, str]:
 
 @functools.cache
 def recording(network: str, nodes: int) -> Replay:
+    return record(incident if nodes <= 8 else everything_at_once, network=network, nodes=nodes)
+
+
+def record(scenario: Any, **options: Any) -> Replay:
     async def main() -> Replay:
-        async with podwire.Cluster(nodes=nodes, network=network, time="virtual") as cluster:
+        async with podwire.Cluster(time="virtual", **options) as cluster:
             await asyncio.sleep(5)
             async with watching(cluster) as replay:
-                await (incident if nodes <= 8 else everything_at_once)(cluster, replay)
+                await scenario(cluster, replay)
+                await asyncio.sleep(2)
         return replay
 
     # Virtual time needs an event loop of its own.
@@ -104,6 +109,13 @@ async def seek(page: Page, time: float, selected: str = "") -> None:
 async def values(page: Page, selector: str, value: str = "textContent") -> Any:
     every = f"[...document.querySelectorAll({json.dumps(selector)})]"
     return await page.evaluate(f"{every}.map((each) => each.{value})")
+
+
+async def entries_at_end(page: Page, replay: Replay) -> list[str]:
+    """Show the end of a recording, and return what happened, oldest first."""
+    await show(page, replay.lines)
+    await page.evaluate("view.seek(player.history.end)")
+    return (await values(page, ".entries li"))[::-1]
 
 
 async def hops(page: Page, selector: str) -> list[list[str]]:
@@ -234,6 +246,19 @@ async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> 
     await seek(page, refuted["t"] + DELAY_S)
     assert "refuted" in await values(page, ".tag-box")
     assert any(refuted["text"] in each for each in await values(page, ".entries li"))
+
+
+async def test_a_refutation_before_the_first_report_is_listed_and_counted(page: Page) -> None:
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        async with cluster.hang("node-2"):
+            await replay.until(lambda: len(replay.find("belief", state="suspect")) == 3)
+
+    replay = record(scenario, network="gossip", nodes=4)
+    # A process that resumes refutes before it is subscribed to again, unlike a simulated one.
+    [note] = replay.find("note", node="node-2", label="refuted")
+    note.update(t=note["t"] + 0.2, routine=True)
+    entries = "\n".join(await entries_at_end(page, replay))
+    assert re.search(r"suspects node-2.* 3 of 3 know(?s:.*)refutes that.* 4 of 4 know", entries)
 
 
 async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:

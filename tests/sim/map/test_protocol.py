@@ -117,6 +117,10 @@ def test_the_sides_of_a_partition_disagree_until_they_refute():
             await replay.until(lambda: is_healthy(replay, "alive"))
             update = replay.find("note", node="node-2", label="refuted")[-1]["update"]
             assert len({each["node"] for each in replay.find("belief", update=update)}) == 4
+            async with watching(cluster) as late:
+                assert late.find(
+                    "note", node="node-2", label="refuted", update=update, routine=True
+                )
 
     run(scenario)
 
@@ -169,7 +173,7 @@ def test_weave_loses_heartbeats_gossips_its_topology_and_takes_two_hops():
             assert closed["t"] <= timer["until"] + 0.01
             assert replay.find("sent", node="node-0", peer="node-2", label="heartbeat")
             assert not replay.find("received", node="node-2", peer="node-0")
-            (note,) = replay.find("note", node="node-0")
+            (note,) = replay.find("note", node="node-0", routine=None)
             assert replay.find("belief", node="node-1", source="node-0", update=note["update"])
             assert replay.find("received", node="node-1", peer="node-0", label="topology")
 

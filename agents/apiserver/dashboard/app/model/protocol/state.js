@@ -7,6 +7,7 @@ import { isHeadline, isNotable } from "./events.js";
  *
  * @typedef {object} Member The last events of a node; beliefs and routes are keyed by peer.
  * @property {Event | null} status
+ * @property {Event | null} own Its newest update about itself.
  * @property {Map<string, Event>} beliefs
  * @property {Map<string, Event>} routes
  * @property {Map<string, Event>} timers
@@ -14,6 +15,7 @@ import { isHeadline, isNotable } from "./events.js";
  * @typedef {object} Update A piece of information that spreads from node to node.
  * @property {Event} origin
  * @property {Map<string, Event>} knowers The event with which each node learned it.
+ * @property {Set<string>} audience The nodes that were running when it started.
  * @property {number} lastAt
  */
 
@@ -21,8 +23,10 @@ import { isHeadline, isNotable } from "./events.js";
 const MAX_UPDATES = 256;
 // An update that starts again after this time is another one with the same name.
 const UPDATE_LIFE_S = 30;
+// A node that has started or resumed sends its first report within this time.
+const FIRST_REPORT_S = 3;
 const MAX_LOG = 60;
-// For this long, a missed reply does not replace a headline about a belief.
+// For this long, a missed reply or a restart does not replace a headline about a belief.
 const HEADLINE_KEPT_S = 3;
 /** @type {string[]} */
 const NO_NODES = [];
@@ -65,6 +69,7 @@ export class ProtocolState {
       const member = this.#member(event.node);
       const { beliefs, routes, timers } = member;
       if (kind === "status") member.status = event;
+      if (kind === "note" && event.update) member.own = event;
       if (kind === "reset") [beliefs, routes, timers].forEach((table) => table.clear());
       if (kind === "belief") store(beliefs, peer, event.state && event);
       if (kind === "route") store(routes, peer, event.via && event);
@@ -113,6 +118,7 @@ export class ProtocolState {
   #member(name) {
     const empty = () => ({
       status: null,
+      own: null,
       beliefs: new Map(),
       routes: new Map(),
       timers: new Map(),
@@ -129,11 +135,15 @@ export class ProtocolState {
    */
   #spread(event) {
     const { update: name, node, at, source } = event;
-    if (!name || event.routine) return false;
+    if (!name) return false;
     let update = this.updates.get(name);
+    if (event.routine) {
+      if (update) this.#catchUp(update, event);
+      return false;
+    }
     const isKnown = update !== undefined && (Boolean(source) || at - update.lastAt < UPDATE_LIFE_S);
     if (!update || !isKnown) {
-      update = { origin: event, knowers: new Map(), lastAt: at };
+      update = this.#start(event);
       this.updates.delete(name);
       this.updates.set(name, update);
       if (this.updates.size > MAX_UPDATES) this.updates.delete([...this.updates.keys()][0]);
@@ -147,15 +157,53 @@ export class ProtocolState {
     update.origin = event;
     return false;
   }
+
+  /**
+   * Returns a new update, which some nodes may know already.
+   *
+   * @param {Event} origin
+   * @returns {Update}
+   */
+  #start(origin) {
+    const { node, peer, source, update, at } = origin;
+    const subject = peer || node;
+    const audience = new Set([node, ...this.nodes.filter((name) => this.isUp(name))]);
+    // The subject can announce itself before it reports any events.
+    if (source === subject) audience.add(subject);
+    const knowers = new Map([[node, origin]]);
+    for (const name of audience) {
+      const member = this.members.get(name);
+      const known = name === subject ? member?.own : member?.beliefs.get(subject);
+      if (name !== node && (known?.update === update || (name === subject && name === source)))
+        knowers.set(name, { ...origin, node: name, source: "" });
+    }
+    return { origin, knowers, audience, lastAt: at };
+  }
+
+  /**
+   * Applies a node's first report, which shows what it did while it reported nothing.
+   *
+   * @param {Update} update
+   * @param {Event} event
+   */
+  #catchUp(update, event) {
+    const { origin, knowers } = update;
+    if (!knowers.has(event.node)) knowers.set(event.node, event);
+    const isAuthor = event.kind === "note" && origin.source === event.node;
+    if (!isAuthor || event.at - origin.at > FIRST_REPORT_S) return;
+    update.origin = { ...event, routine: false, t: origin.t, at: origin.at };
+    this.log = this.log.map((each) => (each === origin ? update.origin : each));
+    this.headline = update.origin;
+  }
 }
 
 /**
  * @param {Event} event
  * @param {Event | null} headline
  */
-function replaces({ kind, at, update }, headline) {
+function replaces({ kind, at, update, state }, headline) {
   if (!headline || at - headline.at > HEADLINE_KEPT_S) return true;
-  const isMinor = kind === "note" && !update;
+  const isMinor = (kind === "note" && !update) || (kind === "status" && state === "up");
   return !isMinor || !(headline.update || headline.kind === "belief");
 }
 

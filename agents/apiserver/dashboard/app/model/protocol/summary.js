@@ -124,15 +124,14 @@ export const detourText = ({ hops, arrives, to, isMutual }) =>
   hops.join(isMutual ? " ↔ " : " → ") + (arrives ? "" : `, which has no known route to ${to}`);
 
 /**
- * Returns how many of the running nodes know an update.
+ * Returns how many know an update, of the nodes that were running when it started.
  *
- * @param {State} state
  * @param {import("./state.js").Update} update
  */
-export function reachOf(state, { knowers }) {
-  const up = upNodes(state);
-  return { known: up.filter((name) => knowers.has(name)).length, total: up.length };
-}
+export const reachOf = ({ knowers, audience }) => ({
+  known: [...audience].filter((name) => knowers.has(name)).length,
+  total: audience.size,
+});
 
 /**
  * Returns the newest update, while it spreads and shortly after.

@@ -118,9 +118,8 @@ function truthsOf(state) {
   return [...links, ...stopped].map((text) => ({ tone: "truth", text }));
 }
 
-/** @param {State} state */
-function meter(state, update) {
-  const { known, total } = reachOf(state, update);
+function meter(update) {
+  const { known, total } = reachOf(update);
   return tree(
     "div",
     { class: "reach" },
@@ -174,7 +173,7 @@ export function caption(history, time, observer) {
       sentence("headline", first),
       sentence("detail", detail ?? hint),
     ),
-    update && meter(state, update),
+    update && meter(update),
   ];
 }
 
@@ -200,7 +199,7 @@ function logList(state, observer, onSeek) {
   const concerns = ({ node, peer }) => !observer || !node || node === observer || peer === observer;
   const entry = (event) => {
     const update = state.updates.get(event.update);
-    const reach = update && update.origin === event && reachOf(state, update);
+    const reach = update && update.origin === event && reachOf(update);
     const onclick = () => onSeek(shownAt(event));
     return tree(
       "li",
