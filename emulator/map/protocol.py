@@ -12,7 +12,7 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.diagnosis.gather import why_down
 from podwire.emulator.host.control.node import UNKNOWN_METHOD, NodeClient
-from podwire.emulator.net.faults import HANG, LinkFault
+from podwire.emulator.net.faults import HANG, SLOW, LinkFault, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.map.core.actions import Json
+    from podwire.emulator.net.faults import Fault
 
 # More nodes are not legible on a ring; the others are not asked for events.
 MAX_NODES: Final = 32
@@ -47,9 +48,9 @@ class ProtocolStream:
         self._pending: list[ProtocolEvent] = []
         self._nodes: dict[str, ComponentStatus] = {}
         self._ring: dict[str, asyncio.Task[None]] = {}
-        # Why nodes give no events, and the link faults, as they were last reported.
+        # Why nodes give no events, and the faults, as they were last reported.
         self._absent: dict[str, tuple[str, str]] = {}
-        self._faults: list[LinkFault] | None = None
+        self._faults: list[Fault] | None = None
 
     async def lines(self, wanted: Collection[str] = ()) -> AsyncGenerator[Json, None]:
         """Yield the stream's lines; raises UsageError without a view, or for an unknown node."""
@@ -59,6 +60,8 @@ class ProtocolStream:
         if unknown := set(wanted).difference(each["name"] for each in status["nodes"]):
             raise UsageError(f"protocol: the cluster has no node {min(unknown)!r}")
         line: Json = {"protocol": {"name": view[0], **yaml.safe_load(view[1].read_text("utf-8"))}}
+        if routers := status.get("routers"):
+            line["protocol"]["routers"] = [each["name"] for each in routers]
         self._update(status, wanted, self._clock())
         polling, shown = asyncio.create_task(self._poll(wanted), name="map.protocol"), None
         try:
@@ -85,23 +88,30 @@ class ProtocolStream:
                 self._update(await self._status(), wanted, read_at)
 
     def _update(self, status: ClusterStatus, wanted: Collection[str], at: float) -> None:
-        """Report changed link faults, and fill the ring."""
+        """Fill the ring, and report changed faults."""
         self._nodes = nodes = {each["name"]: each for each in status["nodes"]}
         faults = [ActiveFault.from_json(each).fault for each in status["topology"]["faults"]]
-        links = [each for each in faults if isinstance(each, LinkFault) and not each.involves_pods]
-        if links != self._faults:
-            self._pending.append(_links_event(self._faults, links, at))
-            self._faults = links
         for name in self._ring.keys() - nodes.keys():
             self._ring.pop(name).cancel()
             self._absent.pop(name, None)
-        faulty = {target.name for each in links for target in each.targets}
+        faulty = {target.name for each in _links(faults) for target in each.targets}
         faulty.update(name for name, each in nodes.items() if why_down(each))
         for name in sorted(nodes, key=lambda each: (each not in wanted, each not in faulty)):
             if name in self._ring and name not in self._absent and why_down(nodes[name]):
                 self._ring.pop(name).cancel()  # its subscription would end only with a timeout
             if name not in self._ring and len(self._ring) < MAX_NODES:
                 self._ring[name] = asyncio.create_task(self._follow(name), name="map.protocol.node")
+        # The status of a node on the ring shows that it or its daemon is stopped.
+        daemon = networks.find(status["network"]).units[0]
+        places = {place for name in self._ring for place in (name, f"{name}/{daemon}")}
+        faults = [
+            each
+            for each in faults
+            if not (isinstance(each, ProcessFault) and each.kind != SLOW and each.place in places)
+        ]
+        if faults != self._faults:
+            self._pending.append(_links_event(self._faults, faults, at))
+            self._faults = faults
 
     async def _follow(self, name: str) -> None:
         """Subscribe to a node again and again, and report why it gives no events."""
@@ -145,10 +155,20 @@ class ProtocolStream:
             )
 
 
-def _links_event(old: list[LinkFault] | None, new: list[LinkFault], at: float) -> ProtocolEvent:
+def _links(faults: list[Fault]) -> list[LinkFault]:
+    return [each for each in faults if isinstance(each, LinkFault) and not each.involves_pods]
+
+
+def _links_event(old: list[Fault] | None, new: list[Fault], at: float) -> ProtocolEvent:
     changes = [f"Injected: {each}" for each in new if each not in (old or ())]
-    ended = (each for each in old or () if each not in new)
-    changes += [f"A fault of {each.link} is healed" for each in ended]
+    changes += [
+        f"A fault of {each.link} is healed"
+        if isinstance(each, LinkFault)
+        else f"No longer true: {each}"
+        for each in old or ()
+        if each not in new
+    ]
+    drawn = _links(new)
     links: list[dict[str, object]] = [
         {
             "near": [target.name for target in each.near],
@@ -157,7 +177,8 @@ def _links_event(old: list[LinkFault] | None, new: list[LinkFault], at: float) -
             "one_way": each.one_way,
             "text": str(each),
         }
-        for each in new
+        for each in drawn
     ]
-    text = "; ".join(changes)
-    return {"t": at, "kind": "links", "links": links, "text": text, "routine": old is None}
+    others = [str(each) for each in new if each not in drawn]
+    event: ProtocolEvent = {"t": at, "kind": "links", "links": links, "others": others}
+    return event | {"text": "; ".join(changes), "routine": old is None}

@@ -424,3 +424,4 @@ class ProtocolEvent(TypedDict, total=False):
     until: float
     count: int
     links: list[dict[str, object]]
+    others: list[str]

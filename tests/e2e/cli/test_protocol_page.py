@@ -289,13 +289,19 @@ async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Pag
     await page.shows("node-0's BGP hold timer for node-2 expires in")
 
 
-async def test_a_doubt_about_a_router_is_listed_although_it_is_not_on_the_ring(page: Page) -> None:
-    lines = recording("calico", 3).lines
-    now = lines[-1]["now"] + 1
-    doubt = {"kind": "belief", "node": "node-0", "peer": "tor-0", "state": "Idle", "tone": "bad"}
-    await show(page, [*lines, {"now": now + 1, "events": [{"t": now, **doubt}]}])
-    await seek(page, now + DELAY_S)
-    await page.shows("node-0 sees tor-0 as Idle.")
+async def test_a_crashed_router_is_listed_although_it_is_not_on_the_ring(page: Page) -> None:
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        async with cluster.crash("tor-0"), cluster.crash("node-1/bird"):
+            await asyncio.sleep(5)
+
+    replay = record(scenario, network="calico", nodes=2, racks=2)
+    assert {text for each in replay.find("links") for text in each["others"]} == {
+        "tor-0 has crashed"
+    }
+    await show(page, replay.lines)
+    await seek(page, faults(replay)[0] + 4, "machine/node-0")
+    assert "tor-0 has crashed" in await values(page, ".facts .truth")
+    await page.shows("Routers are not on the ring", "not a peer", "node-0 sees tor-0 as")
 
 
 async def test_the_timeline_steps_through_events_and_replays_slowly(

@@ -2,7 +2,8 @@
 
 /**
  * @typedef {{near: string[], far?: string[], cut?: boolean, one_way?: boolean, text: string}} Link
- * @typedef {{name: string, summary: string, messages: Record<string, string>}} Protocol
+ * @typedef {{name: string, summary: string, messages: Record<string, string>}} Explanations
+ * @typedef {Explanations & {routers?: string[]}} Protocol
  *
  * @typedef {object} Event Which properties it has depends on its kind.
  * @property {string} kind The stream's kinds, and the page's own: opened, ring, gap, resumed.
@@ -21,6 +22,7 @@
  * @property {number} [since]
  * @property {number} [until] When a timer expires, or a message's round ends.
  * @property {Link[]} [links]
+ * @property {string[]} [others] The injected faults that the ring does not draw.
  * @property {string[]} [nodes]
  * @property {number} [omitted]
  * @property {number} [arrives] When a message's arrival is shown, if it was reported.

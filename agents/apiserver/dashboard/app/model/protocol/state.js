@@ -34,7 +34,7 @@ const NO_NODES = [];
 export class ProtocolState {
   /** @type {Event | null} */
   ring = null;
-  /** @type {Event | null} The injected link faults. */
+  /** @type {Event | null} The injected faults. */
   links = null;
   /** @type {Event | null} Set while no events are recorded. */
   gap = null;

@@ -115,7 +115,7 @@ function truthsOf(state) {
     return status && status.state !== "up" ? [status.text || `${name} is ${status.state}`] : [];
   });
   const links = (state.links?.links ?? []).map(({ text }) => text);
-  return [...links, ...stopped].map((text) => ({ tone: "truth", text }));
+  return [...links, ...stopped, ...(state.links?.others ?? [])].map((text) => ({ tone: "truth", text }));
 }
 
 function meter(update) {
@@ -227,7 +227,7 @@ function logList(state, observer, onSeek) {
  */
 export function eventsTab(history, time, observer, onSeek) {
   if (!history.protocol) return [nothing("Waiting for the nodes' events.")];
-  const { name, summary, messages } = history.protocol;
+  const { name, summary, messages, routers } = history.protocol;
   const state = history.stateAt(time);
   const [truths, facts] = [truthsOf(state), factsOf(state, observer, time)];
   const omitted = state.ring?.omitted ?? 0;
@@ -245,11 +245,13 @@ export function eventsTab(history, time, observer, onSeek) {
     ),
     section(
       "What is true",
-      truths.length ? factList(truths) : nothing("No link is cut, and no node is stopped."),
+      truths.length ? factList(truths) : nothing("No fault is injected, and no node is stopped."),
     ),
     section(
       observer ? `What ${observer} believes` : "What the nodes believe",
       facts.length ? factList(facts) : nothing("No doubts, and no detours."),
+      routers &&
+        nothing("Routers are not on the ring, and report no events. The Cluster view shows them."),
       omitted > 0 &&
         nothing(
           `The ring omits ${counted(omitted, "node")}, and so do these counts. ` +

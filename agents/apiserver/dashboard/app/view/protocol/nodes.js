@@ -24,8 +24,10 @@ const NOTE_SHOWN_S = 2;
 function verdictOf({ state, observer }, name) {
   if (name === observer) return { tone: "observer", texts: ["point of view", "viewer"] };
   if (observer) {
-    const belief = state.members.get(observer)?.beliefs.get(name);
-    return { tone: belief?.tone ?? "neutral", texts: [belief?.state ?? "unknown"] };
+    const beliefs = state.members.get(observer)?.beliefs;
+    const belief = beliefs?.get(name);
+    const word = belief?.state ?? (beliefs?.size ? "not a peer" : "unknown");
+    return { tone: belief?.tone ?? "neutral", texts: [word] };
   }
   const opinions = opinionsOf(state, name);
   if (!opinions.length) return { tone: "neutral", texts: [] };
