@@ -42,7 +42,7 @@ def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
         tone, text = "bad", "; last error: ".join(filter(None, (text, session["error"])))
     elif session["silent_for_s"] > left_s:
         state, tone = "silent", "warn"
-        text = f"{node} has not heard {peer} for half of its {label}"
+        text = f"{node} has not heard from {peer} for {session['silent_for_s']:.0f} s"
     timer = (label, now - session["silent_for_s"], now + left_s, f"{node}'s {label} for {peer}")
     return Belief(state, tone, text, timer=timer) if label else Belief(state, tone, text)
 
@@ -139,7 +139,10 @@ class ProtocolReport:
             self.add("route", peer, via=via, text=f"{self.node} {text}", routine=routine)
         if old.timer[0] not in ("", label):
             self.add("timer", peer, label=old.timer[0], routine=True)
-        if label and (label, self._time(until)) != (old.timer[0], self._time(old.timer[2])):
+        # A message can end a silence without restarting the timer that expires first.
+        is_heard = tone == "good" and self._time(since) != self._time(old.timer[1])
+        is_same = (label, self._time(until)) == (old.timer[0], self._time(old.timer[2]))
+        if label and (is_heard or not is_same):
             times = {"since": self._time(since), "until": self._time(until)}
             self.add("timer", peer, label=label, text=about, routine=tone != "warn", **times)
 

@@ -20,8 +20,8 @@ def watch_heartbeats(mesh: Mesh, env: RoleEnv) -> SilenceWatch:
     def timers() -> Iterator[Countdown]:
         for each in mesh.connections.values():
             if each.peer is not None and each.sleeve is not None and each.sleeve.is_heard:
-                at = each.sleeve.expires_at
-                yield Countdown(each.peer.nickname, at - SILENCE_S + 2.5 * SLOW_HEARTBEAT_S, at)
+                silent_at = each.sleeve.expires_at - SILENCE_S + 2.5 * SLOW_HEARTBEAT_S
+                yield Countdown(each.peer.nickname, silent_at, each.expires_at)
 
     log = SilenceLog(env.log, "Weave heartbeat timeout", "the connection closes")
     return SilenceWatch(log, timers, env.gate)

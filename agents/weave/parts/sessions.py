@@ -38,7 +38,7 @@ def mesh_session(
         up=is_up,
         peer=node.name,
         error="" if is_up else error or "UDP heartbeats have not passed in both directions",
-        timer=("heartbeat timeout", SILENCE_S - silent_s),
+        timer=("heartbeat timeout", connection.expires_at - now),
         silent_for_s=silent_s,
     )
 

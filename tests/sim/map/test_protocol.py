@@ -170,7 +170,7 @@ def test_weave_loses_heartbeats_gossips_its_topology_and_takes_two_hops():
             _, silent, closed, *_ = replay.find("belief", node="node-0", peer="node-2")
             assert (silent["state"], silent["tone"]) == ("silent", "warn")
             timer = replay.find("timer", node="node-0", peer="node-2")[0]
-            assert closed["t"] <= timer["until"] + 0.01
+            assert closed["t"] == pytest.approx(timer["until"], abs=reports.INTERVAL_S)
             assert replay.find("sent", node="node-0", peer="node-2", label="heartbeat")
             assert not replay.find("received", node="node-2", peer="node-0")
             (note,) = replay.find("note", node="node-0", routine=None)
@@ -178,6 +178,20 @@ def test_weave_loses_heartbeats_gossips_its_topology_and_takes_two_hops():
             assert replay.find("received", node="node-1", peer="node-0", label="topology")
 
     run(scenario, "weave", 3)
+
+
+@pytest.mark.parametrize("wait_s", [45, 55, 65])
+def test_weave_counts_down_to_the_moment_at_which_the_connection_closes(wait_s):
+    async def scenario(cluster):
+        async with watching(cluster) as replay:
+            await asyncio.sleep(wait_s)
+            assert not replay.find("belief", state="silent")
+            async with cluster.cut("node-0", "node-1"):
+                await replay.until(lambda: replay.belief("node-0", "node-1") == "unreachable")
+        *_, running, ended = replay.find("timer", node="node-0")
+        assert ended["t"] == pytest.approx(running["until"], abs=0.3)
+
+    run(scenario, "weave", 2)
 
 
 def test_bgp_shows_its_hold_timer_and_a_session_from_notification_to_established():

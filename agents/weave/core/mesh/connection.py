@@ -94,6 +94,12 @@ class Connection:
         """True if the TCP connection is to be reset."""
         return bool(self.close_reason)
 
+    @property
+    def expires_at(self) -> float:
+        """When the connection closes if nothing arrives, over TCP or over UDP."""
+        at = self._heard_at + SILENCE_S
+        return min(at, self.sleeve.expires_at) if self.sleeve else at
+
     # -- what the shell calls ----------------------------------------------------------------------
 
     def opened(self, *, now: float, datagram_address: tuple[str, int] | None = None) -> None:
