@@ -173,7 +173,7 @@ def _links_event(old: list[Fault] | None, new: list[Fault], at: float) -> Protoc
         {
             "near": [target.name for target in each.near],
             **({"far": [target.name for target in each.far]} if each.far else {}),
-            "cut": each.impairment.loss == 100,
+            "cut": each.impairment.loss == 100 and not each.impairment.port,
             "one_way": each.one_way,
             "text": str(each),
         }

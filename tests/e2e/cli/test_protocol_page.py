@@ -261,6 +261,23 @@ async def test_a_refutation_before_the_first_report_is_listed_and_counted(page: 
     assert re.search(r"suspects node-2.* 3 of 3 know(?s:.*)refutes that.* 4 of 4 know", entries)
 
 
+async def test_a_chain_keeps_repeated_suspicions_and_shows_where_packets_are_lost(
+    page: Page,
+) -> None:
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        async with cluster.cut("node-0", "node-2,node-3"), cluster.cut("node-1", "node-3"):
+            await replay.until(lambda: len(replay.find("note", node="node-3", label="refuted")) > 3)
+
+    replay = record(scenario, network="gossip", nodes=4)
+    entries = await entries_at_end(page, replay)
+    found = [
+        each for entry in entries for each in re.findall("suspects node-3|node-3 hears", entry)
+    ]
+    assert found[:6] == ["suspects node-3", "node-3 hears"] * 3
+    await seek(page, faults(replay)[-1] - 0.5)
+    await page.shows("Packets from node-0 to node-3 are routed into a cut link.")
+
+
 async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:
     time = faults(gossip)[3] - 0.1
     states = [gossip.at(time - DELAY_S * step / 8) for step in range(9)]

@@ -78,8 +78,10 @@ export class ProtocolState {
     const isKnown = this.#spread(event);
     if (!isNotable(event) || isKnown || isDetail) return;
     if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
-    // What repeats, such as the probes over a cut link, appears only with its last occurrence.
-    this.log = [...this.log.filter(({ text }) => text !== event.text), event].slice(-MAX_LOG);
+    // Probes repeat, so each is listed once until something else happens.
+    const remarks = this.log.slice(this.log.findLastIndex((each) => !isRemark(each)) + 1);
+    if (!remarks.some(({ text }) => text === event.text))
+      this.log = [...this.log, event].slice(-MAX_LOG);
   }
 
   /**
@@ -197,13 +199,17 @@ export class ProtocolState {
   }
 }
 
+/** @param {Event} event */
+const isRemark = ({ kind, update }) => kind === "note" && !update;
+
 /**
  * @param {Event} event
  * @param {Event | null} headline
  */
-function replaces({ kind, at, update, state }, headline) {
+function replaces(event, headline) {
+  const { kind, at, state } = event;
   if (!headline || at - headline.at > HEADLINE_KEPT_S) return true;
-  const isMinor = (kind === "note" && !update) || (kind === "status" && state === "up");
+  const isMinor = isRemark(event) || (kind === "status" && state === "up");
   return !isMinor || !(headline.update || headline.kind === "belief");
 }
 

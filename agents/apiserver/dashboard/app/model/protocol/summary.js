@@ -46,18 +46,23 @@ export const ownDoubts = (state, viewers) =>
     .sort((one, other) => one.at - other.at);
 
 /**
- * Whether a fault keeps everything that one node sends from reaching another.
+ * Whether a link fault drops everything that one node sends to another.
  *
  * @param {State} state
  */
-function isSilenced(state, from, to) {
-  const status = state.members.get(from)?.status?.state;
+function isCut(state, from, to) {
+  /** @param {import("./events.js").Link} link */
   const separates = ({ near, far }, one, other) =>
     near.includes(one) && (far ? far.includes(other) : !near.includes(other));
-  const isCut = (link) =>
-    link.cut && (separates(link, from, to) || (!link.one_way && separates(link, to, from)));
-  return status === "down" || (state.links?.links ?? []).some(isCut);
+  return (state.links?.links ?? []).some(
+    (link) =>
+      link.cut && (separates(link, from, to) || (!link.one_way && separates(link, to, from))),
+  );
 }
+
+/** @param {State} state */
+const isSilenced = (state, from, to) =>
+  state.members.get(from)?.status?.state === "down" || isCut(state, from, to);
 
 /**
  * Returns for each node the timer about it that expires first. A routine timer, which each
@@ -96,6 +101,25 @@ export function pathOf(state, from, to) {
     at = next;
   }
   return { hops, arrives: true };
+}
+
+/**
+ * Returns the groups of nodes whose routes to the same targets lead into a cut link.
+ *
+ * @param {State} state
+ * @returns {{senders: string[], targets: string[]}[]}
+ */
+export function lossesOf(state) {
+  const groups = new Map();
+  for (const from of state.links?.links?.length ? upNodes(state) : []) {
+    const targets = state.nodes.filter((to) =>
+      pathOf(state, from, to).hops.some((hop, at, hops) => at && isCut(state, hops[at - 1], hop)),
+    );
+    const key = JSON.stringify(targets);
+    if (targets.length)
+      groups.set(key, { senders: [...(groups.get(key)?.senders ?? []), from], targets });
+  }
+  return [...groups.values()];
 }
 
 /**

@@ -4,6 +4,7 @@ import { isHeadline, isNotable, shownAt } from "../../model/protocol/events.js";
 import {
   detourText,
   detoursOf,
+  lossesOf,
   opinionsOf,
   reachOf,
   runningTimers,
@@ -115,7 +116,12 @@ function truthsOf(state) {
     return status && status.state !== "up" ? [status.text || `${name} is ${status.state}`] : [];
   });
   const links = (state.links?.links ?? []).map(({ text }) => text);
-  return [...links, ...stopped, ...(state.links?.others ?? [])].map((text) => ({ tone: "truth", text }));
+  const losses = lossesOf(state).map(
+    ({ senders, targets }) =>
+      `Packets from ${someNames(senders)} to ${someNames(targets)} are routed into a cut link.`,
+  );
+  const texts = [...links, ...stopped, ...(state.links?.others ?? []), ...losses];
+  return texts.map((text) => ({ tone: "truth", text }));
 }
 
 function meter(update) {
