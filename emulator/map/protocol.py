@@ -94,6 +94,8 @@ class ProtocolStream:
         for name in self._ring.keys() - nodes.keys():
             self._ring.pop(name).cancel()
             self._absent.pop(name, None)
+            text = f"{name} was removed from the cluster"
+            self._pending.append({"t": self._clock(), "kind": "note", "text": text})
         faulty = {target.name for each in _links(faults) for target in each.targets}
         faulty.update(name for name, each in nodes.items() if why_down(each))
         for name in sorted(nodes, key=lambda each: (each not in wanted, each not in faulty)):

@@ -123,7 +123,8 @@ class Membership:
         self._seeds = tuple(seed for seed in seeds if seed != (ip, port))
         self._events: deque[Event] = deque()
         self._out: list[Datagram] = []
-        # Called with "sent" or "received", an address and its messages; with none after a step.
+        # Called with "sent", "received" or "fallback" (an ack over TCP), an address and its
+        # messages; with none after a step.
         self.watchers: list[Callable[[str, int, Sequence[object]], None]] = []
         self._space = MAX_PACKET - _HEADERS - len(label) - (keys.overhead if keys else 0)
         self._updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
@@ -410,6 +411,8 @@ class Membership:
 
         def answer(message: StreamMessage, now: float) -> bytes:
             if isinstance(message, Ack) and message.seq == ping.seq:
+                if self._prober.is_pending(ping.seq):
+                    self.notify("fallback", member.ip, (message,))
                 self._prober.acked(ping.seq, member.ip, self._own_time(now))
             return b""
 

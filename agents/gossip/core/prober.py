@@ -119,6 +119,10 @@ class Prober:
         if all(probe.member.name != name for probe in self._probes.values()):
             self._start(member, now, in_turn=False)
 
+    def is_pending(self, seq: int) -> bool:
+        """True if a probe still waits for its ack."""
+        return seq in self._probes
+
     # -- messages ----------------------------------------------------------------------------------
 
     def ping_for(self, request: IndirectPing, ip: int, port: int, now: float) -> None:

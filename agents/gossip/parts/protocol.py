@@ -44,6 +44,9 @@ class GossipWatcher:
             return
         node, peer, text, tone = self._node, self._name_at(ip, messages), "", "warn"
         match kind, message := messages[0]:
+            case "fallback", _:
+                text, tone = f"{node} reaches {peer} with a fallback ping over TCP", "good"
+                kind, peer = "note", ""
             case "sent", IndirectPing(seq=seq, node=target):
                 if self._missed != seq:
                     self._missed, text = seq, f"{node} got no ack from {target} in time"

@@ -278,6 +278,14 @@ async def test_a_chain_keeps_repeated_suspicions_and_shows_where_packets_are_los
     await page.shows("Packets from node-0 to node-3 are routed into a cut link.")
 
 
+async def test_weave_explains_a_detour_with_the_error_of_the_connection(page: Page) -> None:
+    replay = recording("weave", 4)
+    await show(page, replay.lines)
+    await seek(page, faults(replay)[1] - 0.1, "machine/node-0")
+    [reason] = await values(page, ".facts .line")
+    assert re.fullmatch(r"node-0 reaches node-3 only through node-\d: .+", reason)
+
+
 async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:
     time = faults(gossip)[3] - 0.1
     states = [gossip.at(time - DELAY_S * step / 8) for step in range(9)]

@@ -54,6 +54,7 @@ def test_nodes_that_join_hang_and_leave_while_a_page_is_open(network: str, home:
             assert not replay.find("status", node="node-1")[-1].get("routine")
             cluster.podwire("nodes", "remove", "node-2")
             until(lambda: replay.ring == ["node-0", "node-1"])
+            assert replay.find("note", text="node-2 was removed from the cluster")
         cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
         out = cluster.kubectl("get", "--raw", f"{path}1").out
         assert json.loads(out.splitlines()[0])["nodes"] == ["node-0", "node-1"]

@@ -72,6 +72,17 @@ def test_a_cut_link_shows_the_indirect_probe_and_the_detour_that_packets_take():
     run(scenario)
 
 
+def test_a_fallback_ping_over_tcp_explains_why_missed_acks_cause_no_suspicion():
+    async def scenario(cluster):
+        async with watching(cluster) as replay:
+            await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 7946 -j DROP")
+            await asyncio.sleep(10)
+        assert replay.find("note", text="node-0 reaches node-1 with a fallback ping over TCP")
+        assert not replay.find("belief", state="suspect")
+
+    run(scenario, nodes=3)
+
+
 def test_a_death_is_suspected_confirmed_and_spread_along_real_messages():
     async def scenario(cluster):
         async with watching(cluster) as replay, cluster.poweroff("node-3"):

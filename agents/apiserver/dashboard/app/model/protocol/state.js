@@ -9,6 +9,7 @@ import { isHeadline, isNotable } from "./events.js";
  * @property {Event | null} status
  * @property {Event | null} own Its newest update about itself.
  * @property {Map<string, Event>} beliefs
+ * @property {Map<string, Event>} causes The first belief of each peer's present state.
  * @property {Map<string, Event>} routes
  * @property {Map<string, Event>} timers
  *
@@ -67,10 +68,12 @@ export class ProtocolState {
     else if (kind === "resumed" || kind === "opened") this.gap = null;
     else if (event.node) {
       const member = this.#member(event.node);
-      const { beliefs, routes, timers } = member;
+      const { beliefs, causes, routes, timers } = member;
       if (kind === "status") member.status = event;
       if (kind === "note" && event.update) member.own = event;
-      if (kind === "reset") [beliefs, routes, timers].forEach((table) => table.clear());
+      if (kind === "reset") [beliefs, causes, routes, timers].forEach((table) => table.clear());
+      if (kind === "belief" && event.state !== beliefs.get(peer)?.state)
+        store(causes, peer, event.state && event);
       if (kind === "belief") store(beliefs, peer, event.state && event);
       if (kind === "route") store(routes, peer, event.via && event);
       if (kind === "timer") store(timers, `${event.label} ${peer}`, event.until && event);
@@ -122,6 +125,7 @@ export class ProtocolState {
       status: null,
       own: null,
       beliefs: new Map(),
+      causes: new Map(),
       routes: new Map(),
       timers: new Map(),
     });
@@ -200,7 +204,7 @@ export class ProtocolState {
 }
 
 /** @param {Event} event */
-const isRemark = ({ kind, update }) => kind === "note" && !update;
+const isRemark = ({ kind, node, update }) => kind === "note" && Boolean(node) && !update;
 
 /**
  * @param {Event} event

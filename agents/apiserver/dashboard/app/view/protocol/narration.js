@@ -39,9 +39,14 @@ const words = (text = "") =>
  * @param {State} state
  */
 function reasonFor(state, holders, peer) {
-  const beliefs = holders.flatMap((name) => state.members.get(name)?.beliefs.get(peer) ?? []);
-  const origins = beliefs.map((belief) => state.updates.get(belief.update)?.origin ?? belief);
-  return origins.filter(isHeadline).sort((one, other) => one.at - other.at)[0]?.text ?? "";
+  const causes = holders.flatMap((name) => state.members.get(name)?.causes.get(peer) ?? []);
+  const origins = causes.map((cause) => {
+    // An update that merely accompanies a belief does not explain it.
+    const origin = state.updates.get(cause.update)?.origin;
+    return origin?.state === cause.state ? origin : cause;
+  });
+  const notable = origins.filter(isNotable).sort((one, other) => one.at - other.at);
+  return (notable.find(isHeadline) ?? notable[0])?.text ?? "";
 }
 
 /**
