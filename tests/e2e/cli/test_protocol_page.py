@@ -286,6 +286,18 @@ async def test_weave_explains_a_detour_with_the_error_of_the_connection(page: Pa
     assert re.fullmatch(r"node-0 reaches node-3 only through node-\d: .+", reason)
 
 
+async def test_a_one_way_cut_shows_its_direction(page: Page) -> None:
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        async with cluster.cut("node-2", "node-0", one_way=True):
+            await asyncio.sleep(2)
+
+    replay = record(scenario, network="gossip", nodes=3)
+    await show(page, replay.lines)
+    await seek(page, faults(replay)[0] + 1)
+    assert "cut from node-2 to node-0" in await values(page, ".tag-box")
+    assert len(await values(page, ".ring-area .faults .head")) == 1
+
+
 async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:
     time = faults(gossip)[3] - 0.1
     states = [gossip.at(time - DELAY_S * step / 8) for step in range(9)]

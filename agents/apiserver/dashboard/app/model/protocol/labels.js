@@ -41,6 +41,8 @@ export function shortNames(names, radius, measure) {
 export class Labels {
   /** @type {Box[]} */
   #taken = [];
+  /** @type {Point[]} */
+  #avoided = [];
   #ring;
   #measure;
 
@@ -86,11 +88,12 @@ export class Labels {
     const { center } = this.#ring;
     const length = distance([x, y], center) || 1;
     const [right, down] = [(center[0] - x) / length, (center[1] - y) / length];
-    const beside = (width) => [x + (right * width) / 2, y + down * HEIGHT * 0.8];
+    const beside = (width) =>
+      [1, -1].map((side) => [x + (side * right * width) / 2, y + side * down * HEIGHT * 0.8]);
     // A label on a short curve would hide it.
     const isShort = (width) => distance(points[0], points[points.length - 1]) < width + 40;
     return this.#first([text], (width) =>
-      isShort(width) ? [beside(width), ...on] : [...on, beside(width)],
+      isShort(width) ? [...beside(width), ...on] : [...on, ...beside(width)],
     );
   }
 
@@ -109,13 +112,27 @@ export class Labels {
     for (const point of points) this.reserve(point, 4);
   }
 
+  /**
+   * Keeps later labels off a curve if they have another place.
+   *
+   * @param {Point[]} points
+   */
+  avoid(points) {
+    this.#avoided.push(...points);
+  }
+
   /** @returns {Box | null} */
   #first(texts, placesFor) {
     for (const text of texts) {
       // With all digits equally wide, a countdown stays in its place.
       const width = Math.ceil(this.#measure(text.replace(/\d/g, "0"), LABEL_SIZE)) + 2 * PADDING;
       const boxes = placesFor(width).map(([x, y]) => ({ x, y, width, height: HEIGHT, text }));
-      const box = boxes.find((each) => this.#isFree(each));
+      const free = boxes.filter((each) => this.#isFree(each));
+      const isClear = ({ x, y }) =>
+        this.#avoided.every(
+          ([toX, toY]) => Math.abs(toX - x) > width / 2 + GAP || Math.abs(toY - y) > HEIGHT / 2,
+        );
+      const box = free.find(isClear) ?? free[0];
       if (!box) continue;
       this.#taken.push(box);
       return box;

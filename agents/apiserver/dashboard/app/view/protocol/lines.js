@@ -1,6 +1,6 @@
 // The lasting lines of the ring: faults, routes, doubts, and the way that an update has spread.
 
-import { detoursOf, ownDoubts, upNodes } from "../../model/protocol/summary.js";
+import { detoursOf, ownDoubts, someNames, upNodes } from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
 import { arrow, line } from "./shapes.js";
 
@@ -29,6 +29,7 @@ function runsOf(names, side) {
 /**
  * @param {Drawing} drawing
  * @param {import("../../model/protocol/events.js").Link} link
+ * @returns {{points: number[][], text: string, node?: string, isArrow?: boolean}[]}
  */
 function curvesOf({ ring, state, fences }, { near, far, cut, one_way }) {
   const ones = ring.names.filter((name) => near.includes(name));
@@ -36,17 +37,24 @@ function curvesOf({ ring, state, fences }, { near, far, cut, one_way }) {
   const pairs = ones.flatMap((one) =>
     others.flatMap((other) => (one === other ? [] : [[one, other]])),
   );
-  const word = (cut ? "cut" : "degraded") + (one_way ? " one way" : "");
+  const word = cut ? "cut" : "degraded";
+  const oneWay = (from, to) => `${word} from ${someNames(from, 1)} to ${someNames(to, 1)}`;
   const isSplit = upNodes(state).every((name) => ones.includes(name) !== others.includes(name));
   if (pairs.length <= MAX_PAIRS || !isSplit)
-    return pairs.map(([one, other]) => ({ points: ring.curve(one, other), text: `link ${word}` }));
+    return pairs.map(([one, other]) => ({
+      points: ring.curve(one, other),
+      text: one_way ? oneWay([one], [other]) : `link ${word}`,
+      isArrow: one_way,
+    }));
   const side = ones.length <= others.length ? ones : others;
   const runs = runsOf(ring.names, side);
-  const text = cut && !one_way ? "partition" : `links ${word}`;
+  const bothWays = cut ? "partition" : "links degraded";
+  const text = one_way ? oneWay(ones, others) : bothWays;
   return runs.map(([first, last], index) => {
     const points = ring.fence(first, last);
     if (cut) fences.push(...points);
-    return { points, text: index ? `same side as ${ring.names[runs[0][0]]}` : text };
+    if (!index) return { points, text };
+    return { points, text: `side of ${ring.names[runs[0][0]]}`, node: ring.names[first] };
   });
 }
 
@@ -54,9 +62,12 @@ function curvesOf({ ring, state, fences }, { near, far, cut, one_way }) {
 export function faultLines(drawing) {
   const { state, labels, show } = drawing;
   return (state.links?.links ?? []).flatMap((link) =>
-    curvesOf(drawing, link).map(({ points, text }, index, all) => {
-      if (index < MAX_FAULT_LABELS) show(labels.onCurve(points, text), "truth");
-      return line(points, `${link.cut ? "cut" : "degraded"} ${all.length > 8 ? "thin" : ""}`);
+    curvesOf(drawing, link).map(({ points, text, node, isArrow }, index, all) => {
+      if (index < MAX_FAULT_LABELS)
+        show((node && labels.atNode(node, text)) || labels.onCurve(points, text), "truth");
+      labels.avoid(points);
+      const name = `${link.cut ? "cut" : "degraded"} ${all.length > 8 ? "thin" : ""}`;
+      return isArrow ? tree("g", { class: name }, ...arrow(points, 14)) : line(points, name);
     }),
   );
 }
