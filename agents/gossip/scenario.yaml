@@ -39,8 +39,8 @@ steps:
       - match: {kind: sent, label: nack, text: .* node-3}
       - match: {kind: belief, peer: node-3, state: suspect, source: ''}
       - match: {kind: belief, peer: node-3, state: suspect, source: .+}
-      - match: {kind: timer, peer: node-3, text: '.* suspicion of \S+'}
-      - match: {kind: timer, peer: node-3, text: '.* suspicion of .*, .*'}
+      - match: {kind: timer, peer: node-3, text: '.* suspicion raised by \S+'}
+      - match: {kind: timer, peer: node-3, text: '.* suspicion raised by .*, .*'}
       - match: {kind: belief, peer: node-3, state: failed, source: ''}
       - match: {kind: route, peer: node-3, via: ''}
         count: 7

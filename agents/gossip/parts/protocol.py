@@ -97,7 +97,7 @@ class GossipWatcher:
                 text = f"{node} learns from {source} that {accuser} suspects {name}"
             about = (
                 f"{node} gives {name} {suspicion.until - suspicion.since:.1f} s to refute the "
-                f"suspicion of {listed(suspicion.accusers)}"
+                f"suspicion raised by {listed(suspicion.accusers)}"
             )
             belief = belief._replace(timer=("suspicion", suspicion.since, suspicion.until, about))
         return belief._replace(text=text)

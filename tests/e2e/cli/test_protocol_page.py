@@ -338,7 +338,7 @@ async def test_a_crashed_router_is_listed_although_it_is_not_on_the_ring(page: P
     await show(page, replay.lines)
     await seek(page, faults(replay)[0] + 4, "machine/node-0")
     assert "tor-0 has crashed" in await values(page, ".facts .truth")
-    await page.shows("Routers are not on the ring", "not a peer", "node-0 sees tor-0 as")
+    await page.shows("Routers are not on the ring", "not a peer", "node-0 reports the state")
 
 
 async def test_the_timeline_steps_through_events_and_replays_slowly(

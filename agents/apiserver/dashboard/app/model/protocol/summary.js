@@ -9,6 +9,8 @@
 
 // An update stays in view for this long after the last node has learned it.
 const UPDATE_SHOWN_S = 4;
+// The states that describe a peer; the others are quoted.
+const ADJECTIVES = ["suspect", "failed", "silent", "unreachable"];
 const SEVERITY = ["bad", "warn", "neutral", "good"];
 
 /** @param {State} state */
@@ -169,6 +171,12 @@ export function spreadingUpdate(state, time) {
 /** Returns a few names in words, or their number. */
 export const someNames = (names, most = 3) =>
   names.length > most ? `${names.length} nodes` : new Intl.ListFormat("en-GB").format(names);
+
+/** Returns what nodes believe as a predicate; `s` is the verb's ending. */
+export const opinionText = (whom, state, s = "s") =>
+  ADJECTIVES.includes(state)
+    ? `consider${s} ${whom} ${state}`
+    : `report${s} the state "${state}" for ${whom}`;
 
 /** Returns the time until a timer expires, such as `3.2 s`. */
 export function timeLeft(until, time) {

@@ -35,7 +35,7 @@ export function legendEntries(naming, hasUpdates) {
   ];
   return [
     entry("rim: what others believe", "nodes", member({}, ...rim)),
-    entry("doubts it, first-hand", "doubts", group("warn", ...arrow(LINE, 10))),
+    entry("suspects directly", "doubts", group("warn", ...arrow(LINE, 10))),
     entry("timer", "nodes", arc(CENTER, 7, 0.3, 1, "timer")),
     hasUpdates && entry("knows the update", "nodes", member({ "data-knows": true })),
     hasUpdates && entry("passed it on", "spread", ...arrow(LINE, 9)),

@@ -1,6 +1,12 @@
 // The lasting lines of the ring: faults, routes, doubts, and the way that an update has spread.
 
-import { detoursOf, ownDoubts, someNames, upNodes } from "../../model/protocol/summary.js";
+import {
+  detoursOf,
+  opinionText,
+  ownDoubts,
+  someNames,
+  upNodes,
+} from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
 import { arrow, line } from "./shapes.js";
 
@@ -124,9 +130,9 @@ export function doubtLines({ state, ring, viewers, labels, show }) {
   const doubts = ownDoubts(state, viewers).filter(({ peer }) => ring.has(peer));
   return doubts.slice(0, MAX_DOUBTS).map(({ node, peer, state: word = "" }) => {
     const points = ring.curve(node, peer, -1.2);
-    const sentence = doubts.length === 1 && `${node} sees ${peer} as ${word}`;
+    const sentence = doubts.length === 1 && `${node} ${opinionText(peer, word)}`;
     const box = sentence && labels.onCurve(points, sentence, 0.4);
-    show(box || labels.onCurve(points, `sees it as ${word}`, 0.4), "warn solid");
+    show(box || labels.onCurve(points, opinionText("it", word), 0.4), "warn solid");
     const attributes = { class: "warn", "data-hops": `${node} ${peer}` };
     return tree("g", attributes, line(points, "halo"), ...arrow(points, 14));
   });

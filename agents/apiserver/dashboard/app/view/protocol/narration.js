@@ -5,6 +5,7 @@ import {
   detourText,
   detoursOf,
   lossesOf,
+  opinionText,
   opinionsOf,
   reachOf,
   runningTimers,
@@ -94,14 +95,15 @@ function factsOf(state, observer, time) {
         indirect: `, and send${s} packets there through others`,
         none: `, and send${s} no packets there`,
       }[routes] ?? "";
-    const text = `${someNames(holders, 4)} see${s} ${someNames(names, 4)} as ${word}${packets}.`;
+    const text = `${someNames(holders, 4)} ${opinionText(someNames(names, 4), word, s)}${packets}.`;
     return { tone, text, why: names.length === 1 ? reasonFor(state, holders, names[0]) : "" };
   });
   const timers = [...runningTimers(state, viewers, time).values()].map(
-    ({ node, peer, label, until }) => ({
-      tone: "warn",
-      text: `${node}'s ${label?.replace(/( timer)?$/, " timer")} for ${peer} expires in ${timeLeft(until, time)}.`,
-    }),
+    ({ node, peer, label = "", until }) => {
+      const name = /time(r|out)$/.test(label) ? label : `${label} timer`;
+      const text = `${node}'s ${name} for ${peer} expires in ${timeLeft(until, time)}.`;
+      return { tone: "warn", text };
+    },
   );
   const detours = detoursOf(state, viewers).map((each) => ({
     tone: "detour",
@@ -220,7 +222,7 @@ function logList(state, observer, onSeek) {
         { type: "button", class: "subject", title: "Pause at this event", onclick },
         tree("span", { class: "soft when" }, clock(shownAt(event))),
         ...words(event.text),
-        reach && tree("span", { class: "known" }, ` ${reach.known} of ${reach.total} know.`),
+        reach && tree("span", { class: "known" }, ` (${reach.known} of ${reach.total} know)`),
       ),
     );
   };
