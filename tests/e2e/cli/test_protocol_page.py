@@ -248,7 +248,10 @@ async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> 
     assert any(refuted["text"] in each for each in await values(page, ".entries li"))
 
 
-async def test_a_refutation_before_the_first_report_is_listed_and_counted(page: Page) -> None:
+@pytest.mark.parametrize("offset_s", [0, 0.3])
+async def test_a_refutation_before_the_first_report_is_listed_and_counted(
+    page: Page, offset_s: float
+) -> None:
     async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
         async with cluster.hang("node-2"):
             await replay.until(lambda: len(replay.find("belief", state="suspect")) == 3)
@@ -256,9 +259,10 @@ async def test_a_refutation_before_the_first_report_is_listed_and_counted(page: 
     replay = record(scenario, network="gossip", nodes=4)
     # A process that resumes refutes before it is subscribed to again, unlike a simulated one.
     [note] = replay.find("note", node="node-2", label="refuted")
-    note.update(t=note["t"] + 0.2, routine=True)
+    learned = replay.find("belief", update=note["update"])[0]
+    note.update(t=learned["t"] + offset_s, routine=True)
     entries = "\n".join(await entries_at_end(page, replay))
-    assert re.search(r"suspects node-2.* 3 of 3 know(?s:.*)refutes that.* 4 of 4 know", entries)
+    assert re.search(r"suspects node-2.*3 of 3 know(?s:.*)node-2 hears .*4 of 4 know", entries)
 
 
 async def test_a_chain_keeps_repeated_suspicions_and_shows_where_packets_are_lost(

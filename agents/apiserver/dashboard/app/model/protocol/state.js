@@ -79,7 +79,13 @@ export class ProtocolState {
       if (kind === "timer") store(timers, `${event.label} ${peer}`, event.until && event);
     }
     const isKnown = this.#spread(event);
-    if (!isNotable(event) || isKnown || isDetail) return;
+    if (isNotable(event) && !isKnown && !isDetail) this.#narrate(event);
+    const update = this.updates.get(event.update ?? "");
+    if (update) this.#creditAuthor(update);
+  }
+
+  /** @param {Event} event */
+  #narrate(event) {
     if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
     // Probes repeat, so each is listed once until something else happens.
     const remarks = this.log.slice(this.log.findLastIndex((each) => !isRemark(each)) + 1);
@@ -144,7 +150,7 @@ export class ProtocolState {
     if (!name) return false;
     let update = this.updates.get(name);
     if (event.routine) {
-      if (update) this.#catchUp(update, event);
+      if (update && !update.knowers.has(node)) update.knowers.set(node, event);
       return false;
     }
     const isKnown = update !== undefined && (Boolean(source) || at - update.lastAt < UPDATE_LIFE_S);
@@ -187,17 +193,17 @@ export class ProtocolState {
   }
 
   /**
-   * Applies a node's first report, which shows what it did while it reported nothing.
+   * Makes a node's first report the origin of an update that it sent while it reported nothing.
    *
    * @param {Update} update
-   * @param {Event} event
    */
-  #catchUp(update, event) {
+  #creditAuthor(update) {
     const { origin, knowers } = update;
-    if (!knowers.has(event.node)) knowers.set(event.node, event);
-    const isAuthor = event.kind === "note" && origin.source === event.node;
-    if (!isAuthor || event.at - origin.at > FIRST_REPORT_S) return;
-    update.origin = { ...event, routine: false, t: origin.t, at: origin.at };
+    const own = this.members.get(origin.source ?? "")?.own;
+    if (!own?.routine || own.update !== origin.update) return;
+    const isNew = [...knowers.values()].every(({ node, source }) => source || node === own.node);
+    if (!isNew || Math.abs(own.at - origin.at) > FIRST_REPORT_S) return;
+    update.origin = { ...own, routine: false, t: origin.t, at: origin.at };
     this.log = this.log.map((each) => (each === origin ? update.origin : each));
     this.headline = update.origin;
   }
