@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from podwire.emulator.testing.instances.errors import is_users
 from podwire.emulator.testing.instances.instance import CURRENT, Killed
+from podwire.emulator.testing.patches.installer import assign
 
 # Libraries and the garbage collector call these, and must be able to continue.
 HARMLESS: Final = ("__del__", "__eq__", "__hash__", "__repr__")
@@ -40,7 +41,7 @@ def killed_thread() -> Killed:
 def _trace(frame: Any) -> None:
     if tracer := _on_call(frame):
         sys.settrace(_on_call)
-        frame.f_trace = tracer
+        assign("types.FrameType: f_trace", frame, tracer)
 
 
 def _on_call(frame: Any, *_: object) -> Any:

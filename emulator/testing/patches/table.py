@@ -35,11 +35,6 @@ _NATIVE: Final = "rejects a client whose C code would use the host's network"
 _ERRORS: Final = "reports the unhandled exceptions of served code"
 _RESTARTS: Final = "lets an application start again after its pod restarts"
 
-NOT_SIMULATED: Final = (
-    "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec sock_accept "
-    "subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom sock_sendto"
-)
-
 TABLE: Final[dict[Library, dict[str, str]]] = {
     PYTHON: {
         # While a serve block is open.
@@ -60,12 +55,15 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
         "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
-        NOT_SIMULATED: "reports the calls that virtual time rejects",
+        "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec "
+        "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
+        "sock_sendto": "reports the calls that virtual time rejects",
         "asyncio.Handle: _callback": "skips the cleanup blocks of crashed code, with sys.settrace",
         "asyncio.Task: _log_destroy_pending": "abandons a killed task that ignores cancellation",
         "concurrent.futures.ThreadPoolExecutor: shutdown": _POOLS,
         "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": _THREADS,
         "multiprocessing.process.BaseProcess: start": "warns that a process is not in the pod",
+        "types.FrameType: f_trace": "skips the cleanup blocks of a crashed thread",
         "queue.Queue: get put": _PAUSES,
         "threading.Event: wait": _PAUSES,
         # While a serve block or a simulation is open.

@@ -12,7 +12,6 @@ from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.emulator.testing.instances.errors import has_users_assertion
 from podwire.emulator.testing.instances.instance import CURRENT, Instance, rejection
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
-from podwire.emulator.testing.patches.table import NOT_SIMULATED
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
 
 MAIN_TASK: Final = "served.main"
@@ -73,6 +72,8 @@ ERRORS: Final = PatchSet(
     {
         "asyncio.BaseEventLoop: create_task": _create_task,
         "asyncio.BaseEventLoop: call_exception_handler": _call_exception_handler,
-        NOT_SIMULATED: _not_simulated,
+        "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec "
+        "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
+        "sock_sendto": _not_simulated,
     }
 )
