@@ -52,6 +52,8 @@ def _ended(instance: Instance, task: Any) -> None:
 
 
 def _call_exception_handler(original: Hook, context: dict[str, Any]) -> None:
+    if "future" in context and isinstance(context.get("exception"), SystemExit):
+        return  # it has ended the container; aiohttp starts its tasks without ``create_task``
     own = getattr(context.get("handle"), "_context", None)
     instance = CURRENT.get() if own is None else own.get(CURRENT)
     # The garbage collector reports futures, in the context of whatever code happens to run.
