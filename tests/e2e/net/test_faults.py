@@ -104,7 +104,8 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
     assert "node-1 is cut" in trace.out.splitlines()[-2]
     cluster.podwire("heal", "node-1", "node-0")
-    assert pings(cluster, "node-0", other)
+    # A ping may be dropped with the ARP resolution that the trace has begun.
+    wait_for("a reply", lambda: pings(cluster, "node-0", other))
     assert [cut["machines"] for cut in cluster.status()["cuts"]] == [["node-2"]]
 
 
