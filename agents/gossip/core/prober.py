@@ -7,8 +7,8 @@ itself, and extends its timeouts.
 
 If only an indirect ping succeeds, the direct link is broken and that member becomes a helper:
 packets can be relayed through it, unless it does not forward.  The link is then probed in every
-interval until it recovers.  The target learns from the ping which member requested it, and probes
-that member, so both have a helper.
+interval until it recovers or the target is gone.  The target learns from the ping which member
+requested it, and probes that member, so both have a helper.
 """
 
 from __future__ import annotations
@@ -109,12 +109,15 @@ class Prober:
         self._next_at = first_at
         # When to look again whether members with a helper can be reached directly.
         self._again_at: dict[str, float] = {}
+        # The members with a broken link, also while no helper reaches them.
+        self._broken: set[str] = set()
         self._relayed: dict[int, _Relayed] = {}
 
     def probe(self, name: str, now: float) -> None:
         """Probe a member out of turn, unless it is being probed."""
         member = self._table.get(name)
         if member is None or name == self._table.own_name or member.state in GONE:
+            self._broken.discard(name)
             return
         if all(probe.member.name != name for probe in self._probes.values()):
             self._start(member, now, in_turn=False)
@@ -259,6 +262,7 @@ class Prober:
                 self._health.improve()
         if probe.in_turn:
             self._next_at = max(now, probe.since + self._settings.probe_interval_s)
+        (self._broken.add if helper else self._broken.discard)(probe.member.name)
         self._set_helper(probe.member.name, helper, now)
 
     def _fail(self, seq: int, now: float) -> None:
@@ -281,9 +285,11 @@ class Prober:
             self._events.append(PathChanged(name, helper))
         if helper:
             self.helpers[name] = helper
-            self._again_at[name] = now + self._settings.probe_interval_s
         else:
             self.helpers.pop(name, None)
+        if name in self._broken:
+            self._again_at[name] = now + (self._settings.probe_interval_s if helper else 0)
+        else:
             self._again_at.pop(name, None)
 
     def _next_seq(self) -> int:

@@ -210,6 +210,22 @@ def test_a_helper_relays_around_a_link_fault_until_it_is_repaired() -> None:
     world.until(lambda: not one.member.helpers and not other.member.helpers, 1.5)
 
 
+def test_a_detour_returns_soon_after_one_of_its_probes_has_failed() -> None:
+    world = joined(20)
+    one, other, *rest = world.hosts
+    world.cut([one], [other])
+    one.member.probe(other.name, now=world.now)
+    world.settle(one)
+    for _ in range(3):
+        world.until(lambda: other.name in one.member.helpers, 1.5)
+        world.run(2)
+        world.cut([other], rest)
+        world.until(lambda: other.name not in one.member.helpers, 10)
+        world.heal()
+        world.cut([one], [other])
+    assert world.changes(DEAD) == []
+
+
 @pytest.mark.slow
 def test_packets_detour_around_a_link_fault_through_nodes_not_agents() -> None:
     world = joined(3)
