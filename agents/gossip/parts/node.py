@@ -96,10 +96,11 @@ class GossipNode(NodeNetwork):
         self._env = machine.unit_env(GOSSIP, machine.env)
         self._dataplane = Dataplanes(network, machine)
         root = machine.kernel.root
+        devices = root.link_table.by_name
         self._traffic = TunnelTraffic(
             root.netfilter.conntrack,
             config.ip,
-            lambda: root.device(TUNNEL).tx.packets if 4 in config.families else 0,
+            lambda: devices[TUNNEL].tx.packets if TUNNEL in devices else 0,
         )
         self._entries = {node.name: node for node in config.nodes}
         own = self._entries.pop(config.name, None)
