@@ -412,3 +412,14 @@ def test_packets_do_not_loop_when_no_path_is_left(tmp_path: Path) -> None:
         await world.until(lambda: not has_route(first, "10.244.2.0/24"), within_s=20)
 
     simulate(story)
+
+
+def test_the_daemon_keeps_probing_after_its_tunnel_device_is_deleted(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        first, second = await start_nodes(world, NETWORK, tmp_path, count=2)
+        await world.until(lambda: has_route(first, "10.244.1.0/24"), within_s=1)
+        first.kernel.root.link_del("tunl0")
+        await second.crash()
+        await world.until(lambda: "failed: node-1" in first.network.faults(), within_s=20)
+
+    simulate(story)
