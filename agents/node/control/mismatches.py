@@ -169,23 +169,19 @@ def _sysctls(ns: NetNs, wants: Wants) -> Iterator[Difference]:
 
 
 def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
-    if not wants.vteps:
-        return
-    versions = {ip_version(each.ip) for each in wants.vteps}
-    known = (each for version in versions for each in ns.neighs(version=version))
-    neighbours = {(each.dev, each.ip): each.mac for each in known}
-    entries = {(each.dev, each.mac): each.dst for each in ns.fdb()}
     for device, ip, mac, peer in wants.vteps:
         if device in lost:
             continue
-        if (other := neighbours.get((device, ip))) != mac:
+        link = ns.devices.get(device)
+        if (other := None if link is None else ns.neigh.resolved(link, ip)) != mac:
             address, text = format_ip(ip), format_mac(mac)
             repair = (
                 f"ip neigh replace {address} lladdr {text} dev {shlex.quote(device)} nud permanent"
             )
             found = format_mac(other) if other else ""
             yield Difference("neighbour", address, text, found, repair, peer, device=device)
-        if (dst := entries.get((device, mac))) != peer:
+        entry = link.fdb.entries.get(mac) if isinstance(link, Vxlan) else None
+        if (dst := None if entry is None else (entry.dst, *entry.more)[-1]) != peer:
             address, text = format_ip(peer), format_mac(mac)
             repair = f"bridge fdb replace {text} dev {shlex.quote(device)} dst {address}"
             yield Difference(

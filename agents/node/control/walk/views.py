@@ -7,6 +7,7 @@ a fault of a single pair of machines in a large cluster.
 from __future__ import annotations
 
 import functools
+import marshal
 import zlib
 from typing import TYPE_CHECKING, Final
 
@@ -73,7 +74,8 @@ class Views:
         """Return the view of a remote end, whose packets can have any of these addresses."""
         shapes, targets = zip(*[self._view(_parse(each)) for each in addresses], strict=True)
         shape = self._shapes.setdefault(shapes, len(self._shapes))
-        return shape, zlib.crc32(repr(targets).encode())
+        # Unlike later formats, version 2 depends only on the values, and not on their identities.
+        return shape, zlib.crc32(marshal.dumps(targets, 2))
 
     def _view(self, ip: int) -> tuple[Hashable, Hashable]:
         found = self._known.get(ip)
