@@ -8,6 +8,7 @@ that finds no garbage therefore collects less often, and once more when it becom
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import time
 from typing import TYPE_CHECKING, Final
@@ -16,7 +17,7 @@ from podwire.emulator.base.cpython.memory import trim
 from podwire.emulator.base.ticks import until_tick
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
 # How often to check for activity, and the CPU time that a node uses per check if
 # there is any.  Of a hundred that share one CPU each gets twice as much; an idle one needs a
@@ -65,6 +66,18 @@ def collect_by_need(*, in_large_cluster: bool = False) -> None:
     if in_large_cluster:
         gc.set_threshold(MOST_OBJECTS, 0, 0)
     gc.callbacks.append(_THRESHOLDS)
+
+
+@contextlib.contextmanager
+def collection_paused() -> Iterator[None]:
+    """Suspend collection during synchronous work that creates many objects and no cycles."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _collect_all() -> None:

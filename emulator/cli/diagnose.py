@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.diagnosis.core import report
@@ -13,6 +14,10 @@ from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
+
+# New objects after which the collector runs.  Evidence and flows have no cycles, and with Python's
+# 700 the search for them takes a third of the time in a large cluster.
+COLLECT_AFTER: Final = 1_000_000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -27,7 +32,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_async(_run(args))
+    before = gc.get_threshold()
+    gc.set_threshold(COLLECT_AFTER)
+    try:
+        return run_async(_run(args))
+    finally:
+        gc.set_threshold(*before)
 
 
 async def _run(args: argparse.Namespace) -> int:

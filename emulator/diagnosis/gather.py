@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 # A node or the API server counts as silent after HANGING_AFTER_S, plus this for each machine.
 TIMEOUT_PER_MACHINE_S: Final = 0.05
+# Concurrent calls; machines share the host's CPUs, so with more they would miss their deadlines.
+MAX_CALLS: Final = 32
 LOG_LINES: Final = 30
 LOG_TIMEOUT_S: Final = 2.0
 RESOURCES: Final = (
@@ -70,24 +72,24 @@ async def gather(
     transport: Connector = UNIX_SOCKETS,
     *,
     known: Mapping[str, NodeState] | None = None,
+    lean: bool = False,
 ) -> Evidence:
     """Read the cluster's state; components that do not respond are recorded as such.
 
-    Machines whose states are ``known`` are not read again.
+    Machines whose states are ``known`` are not read again; see ``NodeClient`` for ``lean``.
     """
     machines, known = machines_of(status), known or {}
     timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
+    slots = asyncio.Semaphore(MAX_CALLS)
 
     async def state_of(machine: ComponentStatus) -> NodeState | str:
         """Return the state of a machine, or the reason why it does not respond."""
         if found := why_down(machine) or known.get(machine["name"]):
             return found
         try:
-            async with (
-                asyncio.timeout(timeout_s),
-                NodeClient(machine["control"], transport) as node,
-            ):
-                return await node.inspect()
+            client = NodeClient(machine["control"], transport)
+            async with slots, asyncio.timeout(timeout_s), client as node:
+                return await node.inspect(lean=lean)
         except TimeoutError:
             silence = f"{machine['name']} has not responded for {timeout_s:.0f} s"
             return f"{silence}: its process is stopped or stuck"

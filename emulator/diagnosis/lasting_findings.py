@@ -42,14 +42,14 @@ async def settled_findings(
 ) -> tuple[list[Finding], Evidence]:
     """Return the findings and notes, and their evidence; it looks twice if one may be transient."""
     status = await fetch_status()
-    evidence = await gather(api, status, transport)
+    evidence = await gather(api, status, transport, lean=True)
     first = await findings_of(evidence, status, transport)
     problems = [each for each in first if not each.is_note]
     if causes.lasting(problems, ()) == problems:
         return first, evidence
     await asyncio.sleep(SETTLE_S)
-    status = await fetch_status()
-    evidence = await gather(api, status, transport, known=_uninvolved(evidence, problems))
+    status, known = await fetch_status(), _uninvolved(evidence, problems)
+    evidence = await gather(api, status, transport, known=known, lean=True)
     return causes.lasting(await findings_of(evidence, status, transport), first), evidence
 
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from itertools import chain
+from itertools import chain, count
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.emulator.diagnosis.core.flow_plan import ATTEMPTS, Cover, aspects
 from podwire.emulator.diagnosis.core.walked_paths import Path, failures_of, worth_recording
+from podwire.emulator.diagnosis.gather import MAX_CALLS
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.walks import Report, Turn
 from podwire.emulator.net.addr import parse_address
@@ -84,13 +85,14 @@ class _Walker:
             if each["ready"] and not each.get("fault") and not each.get("lost")
         }
         self._clients: dict[str, NodeClient] = {}
+        self._slots = asyncio.Semaphore(MAX_CALLS)
         self.errors: dict[str, str] = {}
 
     async def _ask(self, name: str, call: Callable[[NodeClient], Awaitable[T]]) -> T | None:
         """Return None if the machine does not respond or lacks the method, now or earlier."""
         if name in self._controls and name not in self.errors:
             try:
-                async with asyncio.timeout(HANGING_AFTER_S):
+                async with self._slots, asyncio.timeout(HANGING_AFTER_S):
                     if name not in self._clients:
                         client = NodeClient(self._controls[name], self._transport)
                         self._clients[name] = await self._stack.enter_async_context(client)
@@ -99,8 +101,8 @@ class _Walker:
                 self.errors[name] = str(error) or f"no response within {HANGING_AFTER_S:g} s"
         return None
 
-    async def aspects_of(self, flows: Sequence[Flow]) -> dict[Flow, tuple[Hashable, ...]]:
-        """Return the aspects of the flows that lead to an address of one other machine."""
+    async def aspects_of(self, flows: Sequence[Flow]) -> dict[Flow, tuple[int, ...]]:
+        """Number the aspects of the flows that lead to an address of one other machine."""
         names = [*self._controls]
         listed = await asyncio.gather(*(self._ask(e, NodeClient.walk_addresses) for e in names))
         owners: dict[str, str] = {}
@@ -126,8 +128,9 @@ class _Walker:
         views = dict(zip(ends, await asyncio.gather(*map(views_of, ends)), strict=True))
         routers = [views[name] for name in sorted(self.routers) if views[name]]
         transit = {ip: hash(tuple(each[ip][0] for each in routers)) for ip in everyone}
+        numbers: dict[Hashable, int] = defaultdict(count().__next__)
         return {
-            flow: aspects(flow, near, far, (transit[flow.source], transit[flow.address]))
+            flow: tuple(map(numbers.__getitem__, aspects(flow, near, far, transit)))
             for flow in pairs
             if (near := views[flow.node].get(flow.address))
             and (far := views[owners[flow.address]].get(flow.source))
@@ -154,7 +157,7 @@ class _Walker:
                 for turn, report in zip(turns[name], reports, strict=True):
                     alternatives = paths[turn.path].add(name, report)
                     paths += () if records else alternatives
-            active = [*sorted({turn.path for each in turns.values() for turn in each})]
+            active = sorted({turn.path for each in turns.values() for turn in each})
             active, started = [*active, *range(started, len(paths))], len(paths)
         await asyncio.gather(*(self._take(name, [], walks, records) for name in walks))
         return paths

@@ -11,6 +11,7 @@ from podwire.agents.node.control.observe import Observer
 from podwire.agents.node.control.tracing import Tracer
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.full_tables import FullTables
+from podwire.agents.node.garbage import collection_paused
 from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
@@ -228,8 +229,9 @@ class Handlers:
     async def _inspect(self, call: Call) -> NodeState:
         from podwire.agents.node.control.inspection import inspect
 
-        brief = call.param("brief", bool, False)
-        return inspect(self._config.name, self._kernel, self._services, brief=brief)
+        brief, lean = call.param("brief", bool, False), call.param("lean", bool, False)
+        with collection_paused():
+            return inspect(self._config.name, self._kernel, self._services, brief=brief, lean=lean)
 
     async def _reasons(self, call: Call) -> list[list[Reason]]:
         from podwire.agents.node.control.reasons import answer
@@ -257,7 +259,8 @@ class Handlers:
         from podwire.agents.node.control.walk.views import Views
 
         views = Views(self._kernel, self._uplink.links, self._services.pods)
-        return [views.of(each) for each in call.param("ends", list)]
+        with collection_paused():
+            return [views.of(each) for each in call.param("ends", list)]
 
     async def _review_dns(self, call: Call) -> DnsReview | None:
         from podwire.agents.node.control.dns_state import review_dns

@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 
-def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = False) -> NodeState:
+def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean: bool) -> NodeState:
     """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
     wants, families = daemon_state.all_wants(services), services.config.families
     versions = {
-        str(version): _of_version(kernel, services, wants, version, brief=brief)
+        str(version): _of_version(kernel, services, wants, version, brief=brief, lean=lean)
         for version in families
     }
     state: NodeState = {
@@ -58,20 +58,27 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
 
 
 def _of_version(
-    kernel: Kernel, services: Services, declared: Sequence[Wants], version: int, *, brief: bool
+    kernel: Kernel,
+    services: Services,
+    declared: Sequence[Wants],
+    version: int,
+    *,
+    brief: bool,
+    lean: bool,
 ) -> VersionState:
     is_plain = services.config.families == (4,)
     wants = declared if is_plain else [wants_of_version(each, version) for each in declared]
     name_of, uplink = services.links.name_of, services.uplink
     sessions = daemon_state.sessions_of(services, wants)
+    listed = [each for each in sessions if not each["up"]] if lean else sessions
     others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
     subnets = daemon_state.subnets_of(kernel.root, services)
     machines, node_ports = uplink.links.machines, uplink.host_ports.node_ports
     return {
         "namespaces": [brief_state(kernel.root, version)]
         if brief
-        else [_namespace(ns, services, declared, version) for ns in (kernel.root, *others)],
-        "sessions": daemon_state.notable_sessions(sessions) if brief else sessions,
+        else [_namespace(ns, services, declared, version, lean) for ns in (kernel.root, *others)],
+        "sessions": daemon_state.notable_sessions(listed) if brief else listed,
         "session_counts": daemon_state.count_sessions(sessions),
         "mismatches": mismatches(kernel.root, wants, name_of, declared),
         "subnets": [each for each in subnets if (":" in each) == (version == 6)],
@@ -81,9 +88,9 @@ def _of_version(
 
 
 def _namespace(
-    ns: NetNs, services: Services, wants: Sequence[Wants], version: int
+    ns: NetNs, services: Services, wants: Sequence[Wants], version: int, lean: bool
 ) -> NamespaceState:
-    state = namespace_state(ns, version)
+    state = namespace_state(ns, version, lean=lean)
     state["deviations"] = deviations(ns, wants if ns is ns.kernel.root else (), version)
     assigned = (each for each in (ns.baseline.addresses if ns.baseline else ()) if each.dev != "lo")
     state["assigned"] = [format_ip(e.ip) for e in assigned if ip_version(e.ip) == version]

@@ -21,8 +21,12 @@ NOTICEABLE_DELAY_S: Final = 0.05
 NOTICEABLE_RATE: Final = 10_000_000
 
 
-def namespace_state(ns: NetNs, version: int = 4) -> NamespaceState:
-    """Return the devices, tables, listeners and drop counters of a namespace."""
+def namespace_state(ns: NetNs, version: int, *, lean: bool) -> NamespaceState:
+    """Return the devices, tables, listeners and drop counters of a namespace.
+
+    For ``lean``, see ``NodeClient.inspect``.
+    """
+    omitted = {name for name, each in ns.devices.items() if lean and isinstance(each, Vxlan)}
     return {
         "name": ns.name,
         "devices": _devices(ns, version),
@@ -35,10 +39,11 @@ def namespace_state(ns: NetNs, version: int = 4) -> NamespaceState:
                 "state": str(entry.state),
             }
             for entry in ns.neighs(version)
+            if entry.dev not in omitted
         ],
         "fdb": [
             {"mac": format_mac(entry.mac), "device": entry.dev, "dst": format_ip(entry.dst)}
-            for entry in ns.fdb()
+            for entry in (() if lean else ns.fdb())
             if entry.dst is not None
         ],
         "listeners": _listeners(ns),

@@ -71,10 +71,8 @@ def planned_flows(evidence: Evidence) -> list[Flow]:
 
 def _sample(clients: Sequence[_Client], targets: Sequence[_Target]) -> Iterator[Flow]:
     """Combine all clients with all targets, or each with some of the others."""
-    if not clients or not targets:
-        return
     longer, shorter = max(len(clients), len(targets)), min(len(clients), len(targets))
-    rounds = min(shorter, max(1, MAX_COMBINATIONS // longer))
+    rounds = min(shorter, max(1, MAX_COMBINATIONS // max(1, longer)))
     for shift in range(rounds):
         for index in range(longer):
             # The shift applies to the shorter list.
@@ -223,54 +221,49 @@ class _Plan:
         """Connect the Ingress controllers with the endpoints that Ingresses name."""
         evidence = self._evidence
         controllers = [e for e in self._pods if is_controller(evidence.pods_by_address[e.source])]
-        endpoints = (
-            each for backend in backends(evidence) for each in endpoints_of(*backend, evidence)
-        )
         targets = {
             _Target(e.ip, e.port, "tcp"): None
-            for e in endpoints
+            for backend in backends(evidence)
+            for e in endpoints_of(*backend, evidence)
             if version_of(e.ip) == evidence.version
         }
         yield from _sample(controllers, [*targets])
 
 
-def aspects(flow: Flow, near: View, far: View, transit: Hashable) -> tuple[Hashable, ...]:
+def aspects(flow: Flow, near: View, far: View, transit: Mapping[str, int]) -> Sequence[Hashable]:
     """``near`` is the source's view of the destination, and ``far`` the reverse."""
-    source, address, kind = flow.source, flow.address, (flow.port, flow.protocol)
+    _, source, address, port, protocol, full_size = flow
     return (
-        (0, source, near[0], kind, flow.full_size),
-        (1, address, far[0], kind, flow.full_size),
-        (2, address, near[1], flow.full_size),
-        (3, source, far[1], flow.full_size),
-        (4, transit, kind, flow.full_size),
+        (0, source, near[0], port, protocol, full_size),
+        (1, address, far[0], port, protocol, full_size),
+        (2, address, near[1], full_size),
+        (3, source, far[1], full_size),
+        (4, transit[source], transit[address], port, protocol, full_size),
     )
 
 
 class Cover:
-    """The flows whose result is not known yet, with their aspects."""
+    """The flows whose result is not known yet, with the numbers of their aspects."""
 
-    def __init__(self, flows: Mapping[Flow, Sequence[Hashable]]) -> None:
-        self._aspects = flows
+    def __init__(self, flows: Mapping[Flow, Sequence[int]]) -> None:
+        self._aspects, items = flows, [*flows.items()]
         # In their order, all of the first choice would depend on the first machine.
-        scattered = sorted(enumerate(flows), key=lambda each: each[0] * _GOLDEN_RATIO % 1)
-        self._open = [flow for _, flow in scattered]
-        self._working: set[Hashable] = set()
+        scattered = sorted(range(len(items)), key=lambda index: index * _GOLDEN_RATIO % 1)
+        self._open = dict(items[index] for index in scattered)
+        self._working: set[int] = set()
 
     def choose(self) -> list[Flow]:
         """Return a flow for each doubtful aspect, with as few others as possible."""
-        chosen, rest, covered = [], [], set(self._working)
-        for flow in self._open:
-            if covered.issuperset(self._aspects[flow]):
-                rest.append(flow)
-            else:
+        chosen, covered = [], set(self._working)
+        for flow, own in self._open.copy().items():
+            if not covered.issuperset(own):
                 chosen.append(flow)
-                covered.update(self._aspects[flow])
-        self._open = rest
+                covered.update(own)
+                del self._open[flow]
         return chosen
 
     def add_working(self, flows: Iterable[Flow]) -> None:
         """Take the chosen flows that are known to work."""
-        working, of = self._working, self._aspects
-        working.update(each for flow in flows for each in of[flow])
-        doubtful = [flow for flow in self._open if not working.issuperset(of[flow])]
-        self._open = sorted(doubtful, key=lambda flow: len({*of[flow]} - working))
+        self._working.update(each for flow in flows for each in self._aspects[flow])
+        doubtful = [each for each in self._open.items() if not self._working.issuperset(each[1])]
+        self._open = dict(sorted(doubtful, key=lambda each: len({*each[1]} - self._working)))

@@ -18,9 +18,10 @@ MAX_NOTES_SHOWN: Final = 10
 
 def checked(evidence: Evidence) -> dict[str, int]:
     """Return how many things of each kind were examined."""
+    counts = (each for node in evidence.nodes.values() for each in node["session_counts"].values())
     return {
         "machines": len(evidence.nodes) + len(evidence.silent),
-        "sessions": sum(len(node["sessions"]) for node in evidence.nodes.values()),
+        "sessions": sum(total for _, total in counts),
         "pods": len(evidence.all("Pod")),
         "services": len(evidence.all("Service")),
         "policies": len(evidence.all("NetworkPolicy")),

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster
+from podwire.emulator.diagnosis.core.report import checked
+from podwire.emulator.diagnosis.gather import gather
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
@@ -208,3 +210,12 @@ nodes: [{name: a, ip: 10.10.68.222/20}, {name: b, ip: 10.10.95.205/20}]"""
         (found,) = (await state_of(cluster, "a"))["mismatches"]
     assert (found["kind"], found["peer"], found["repair"]) == ("route", "b", "")
     assert "host-gw cannot cross a router" in found["reason"]
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_a_lean_state_counts_the_sessions_that_it_omits(podwire_cluster: Cluster) -> None:
+    api, machines = podwire_cluster._api.client, podwire_cluster._machines
+    full = await evidence_of(podwire_cluster)
+    lean = await gather(api, await machines.status(), machines.transport, lean=True)
+    assert [each["sessions"] for each in lean.nodes.values()] == [[], []]
+    assert checked(lean)["sessions"] == sum(len(e["sessions"]) for e in full.nodes.values()) > 0
