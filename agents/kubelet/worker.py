@@ -23,6 +23,7 @@ from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.image_puller import image_id, pull_image
 from podwire.agents.kubelet.logs import PodLogs, last_output
+from podwire.agents.kubelet.outside_container import OutsideContainer
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.pod_sandbox import PodSandbox
 from podwire.agents.kubelet.prober import Prober
@@ -133,10 +134,13 @@ class PodWorker:
 
     def set_program_ready(self, name: str, *, is_ready: bool) -> None:
         """Take the readiness of a container whose program runs outside the node."""
-        annotations = annotations_of(self.pod.obj)
-        if annotations.get(OUTSIDE_PROGRAM) == "true" and name == self.pod.containers[0].name:
+        if self._is_outside(name):
             self.record.container(name).awaits_program = not is_ready
             self._status.due.set()
+
+    def _is_outside(self, name: str) -> bool:
+        is_first = name == self.pod.containers[0].name
+        return is_first and annotations_of(self.pod.obj).get(OUTSIDE_PROGRAM) == "true"
 
     def update(self, pod: PodSpec) -> None:
         """Take a changed object."""
@@ -258,6 +262,8 @@ class PodWorker:
             if self.make_host_container is None:
                 return True  # the keeper's offer wakes the worker
             make = functools.partial(self.make_host_container)
+        elif self._is_outside(spec.name):
+            make = functools.partial(OutsideContainer, node.config.on_pods_changed)
         pulled = await pull_image(node, self.pod, spec, state, self._event, self._while_wanted)
         if pulled is None:
             return False

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+import functools
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import aiohttp
 
@@ -11,24 +12,25 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
     program_pod,
-    service_for,
     target_port,
 )
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.kube.client.pod_references import locate_pod
-from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
+from podwire.emulator.kube.client.resource import NODES, PODS, REPLICASETS, SERVICES
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.host_access import Forwarder
+from podwire.emulator.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
 from podwire.emulator.testing.serving.network.hooks import intercepting
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
-from podwire.emulator.testing.serving.replicas import pod_names, running, served_pod
-from podwire.emulator.testing.watches import time_limit, until_served
+from podwire.emulator.testing.serving.replicas import Replicas, is_running
+from podwire.emulator.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
     import ssl
@@ -56,17 +58,22 @@ class ClusterPrograms(ClusterObjects):
         program: Program,
         *,
         name: str,
-        port: int,
+        port: int | None = None,
         node: str = "",
         namespace: str = "default",
         tls: ssl.SSLContext | None = None,
         replicas: int | None = None,
+        kind: Literal["Pod", "Deployment", "StatefulSet"] = "Pod",
+        grace_period: int = 30,
+        pre_stop: int = 0,
+        service_account: str = "",
     ) -> AsyncGenerator[None]:
-        """Serve a Python application as a pod behind a Service during an ``async with`` block.
+        """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
         ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
-        or a function without arguments that creates one of these for each replica and each restart.
-        It runs in this process, and stops, freezes and restarts with its pod.
+        or a function without arguments, which is called for each replica and each restart.  It
+        returns one of these, listens on ``port`` itself, or is a worker without a ``port``.  The
+        code runs in this process, and stops, freezes and restarts with its pod.
 
         ``name`` names both the pod and the Service in ``namespace``, and ``port`` is the Service's
         port.  The Service is created unless it exists.  With ``replicas``, the pods are ``NAME-0``,
@@ -74,42 +81,81 @@ class ClusterPrograms(ClusterObjects):
         the scheduler chooses.  ``tls`` is a server-side ``ssl.SSLContext``, which webhooks and
         extension API servers need.
 
+        With another ``kind``, that workload creates and replaces the pods.  A deleted pod gets
+        SIGTERM after ``pre_stop`` seconds, and SIGKILL after ``grace_period`` seconds.  The code
+        has the in-cluster configuration of ``service_account``.
+
         The block starts when all nodes can reach the application.  Raises the error of a failed
         startup, ``UsageError`` for an unsupported ``program``, ``ApiError`` if a pod already
-        exists, and ``TimeoutError`` if a pod is not reachable within 30 seconds.
+        exists, and ``TimeoutError`` if a pod is not reachable within 30 seconds, or if a function
+        neither returns nor listens within 60 seconds (300 in virtual time).
         """
-        pods, machines = pod_names(name, replicas), self._machines
-        check_program(program, len(pods))
+        client = self._api.client
+        wanted = Manifests(
+            kind, name, namespace, port, replicas, grace_period, pre_stop, service_account
+        )
+        check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
         async with contextlib.AsyncExitStack() as stack:
             service = await self._find(SERVICES, namespace, name)
-            if service is None:
-                new = service_for(name, namespace, port)
-                service = await self._api.client.create(SERVICES, new)
+            if service is None and (new := wanted.service()) is not None:
+                service = await client.create(SERVICES, new)
                 stack.push_async_callback(self._remove, SERVICES, namespace, name)
-            labels = service["spec"].get("selector") or {LABEL: name}
-            listening, node = (target_port(service, port), tls), await self._prepare_pod(node)
+            spec = {} if service is None else service["spec"]
+            labels = spec.get("selector") or {LABEL: name}
+            objects = wanted.objects(labels, await self._prepare_pod(node))
+            pods, later = await self._create_pods(stack, objects)
+            # Peers look each other up when they start, and DNS would cache a missing name.
+            for pod in pods if spec.get("publishNotReadyAddresses") else ():
+                await self._until_forwarded(name, namespace, pod["metadata"]["name"], pod_ips(pod))
+            listening = target_port(service, port) if service and port else None, tls
+            create = functools.partial(Replica, program, listening, self._machines, client)
+            stack.enter_context(intercepting(client.config.server))
+            await stack.enter_async_context(Replicas(create, self._served).running(pods, later))
             for pod in pods:
-                new = served_pod(pod, namespace, labels, node, spread=len(pods) > 1)
-                async with advised(self._api, namespace):
-                    await self._api.client.create(PODS, new)
-                stack.push_async_callback(self._remove, PODS, namespace, pod)
-            served, addresses = [], []
-            for pod in pods:
-                found = await self.wait(f"pod/{pod}", RUNNING, namespace=namespace)
-                assert found is not None
-                addresses.append(pod_ips(found))
-                machine = machines.machine(found["spec"]["nodeName"])
-                control = machine["control"], machines.transport
-                network = self.network(pod, namespace=namespace)
-                served.append(Replica(program, (namespace, pod), network, control, listening))
-                place = namespace, pod, machine["name"]
-                self._served[place] = served[-1]
-                stack.callback(self._served.pop, place, None)
-            stack.enter_context(intercepting(self._api.client.config.server))
-            await stack.enter_async_context(running(served))
-            for pod, ips in zip(pods, addresses, strict=True):
-                await self._until_forwarded(name, namespace, pod, ips)
+                own = pod["metadata"]["name"]
+                if port is None or later is not None:
+                    await self.wait(f"pod/{own}", namespace=namespace)
+                if port is not None:
+                    await self._until_forwarded(name, namespace, own, pod_ips(pod))
             yield
+
+    async def _create_pods(
+        self, stack: contextlib.AsyncExitStack, objects: Sequence[Object]
+    ) -> tuple[list[Object], Informer | None]:
+        """Create pods or a workload until ``stack`` closes.
+
+        Returns the running pods, and an informer for a workload's later ones.
+        """
+        client, resource = self._api.client, RESOURCES[objects[0]["kind"]]
+        keys = [(each["metadata"]["namespace"], each["metadata"]["name"]) for each in objects]
+        namespace, name = keys[0]
+        selector = f"{WORKLOAD_LABEL}={name}"
+        for new, key in zip(objects, keys, strict=True):
+            async with advised(self._api, namespace):
+                await client.create(resource, new)
+            if resource != PODS:
+                stack.push_async_callback(self._remove_dependents, namespace, selector)
+            stack.push_async_callback(self._remove, resource, *key)
+        if resource == PODS:
+            waits = (self.wait(f"pod/{pod}", RUNNING, namespace=namespace) for _, pod in keys)
+            return [pod for wait in waits if (pod := await wait)], None
+
+        def are_running(pods: dict[str, Object]) -> bool:
+            is_complete = len(pods) == objects[0]["spec"]["replicas"]
+            return is_complete and all(map(is_running, pods.values()))
+
+        missing = f"the pods of {resource.kind.lower()}/{name} did not start"
+        async with time_limit(TIMEOUT_S, missing, "see cluster.diagnose()"):
+            pods = await until(client, PODS, namespace, are_running, labels=selector)
+        later = Informer(client, PODS, namespace=namespace, label_selector=selector)
+        return [*pods.values()], later
+
+    async def _remove_dependents(self, namespace: str, selector: str) -> None:
+        """Delete a workload's pods immediately; the garbage collector grants a grace period."""
+        for resource in (REPLICASETS, PODS):
+            found = await self._api.client.list(resource, namespace, label_selector=selector)
+            for each in found.items:
+                await self._remove(resource, namespace, each["metadata"]["name"])
 
     async def _until_served(self, name: str, namespace: str) -> None:
         """Wait until all nodes send traffic for a Service to the pod of its name."""

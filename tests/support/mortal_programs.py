@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import select
+import signal
 import socket
 import sys
+import threading
 from typing import Any
 
 GREETING = b"half of the reply"
@@ -91,6 +93,68 @@ class Program:
             await asyncio.to_thread(sock.sendall, GREETING)
             await asyncio.Event().wait()
 
+    async def draining(self) -> None:
+        """Keep obeying after SIGTERM."""
+        writer = await self._obeying()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, writer.write, b"T")
+        await self._greet_and_wait(writer)
+
+    async def returning(self) -> None:
+        writer, stop = await self._obeying(), asyncio.Event()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+        writer.write(GREETING)
+        await stop.wait()
+
+    async def exiting(self) -> None:
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(number))
+        await self._greet_and_wait(await self._obeying())
+
+    async def cancelling(self) -> None:
+        def cancel_all() -> None:
+            self.note(f"cancelled {len([task.cancel() for task in asyncio.all_tasks()])}")
+
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, cancel_all)
+        await self._greet_and_wait(await self._obeying())
+
+    async def removing(self) -> None:
+        loop = asyncio.get_running_loop()
+        loop.add_signal_handler(signal.SIGTERM, sys.exit)
+        self.note(f"{[loop.remove_signal_handler(signal.SIGTERM) for _ in range(2)]}")
+        self.note(repr(signal.signal(signal.SIGTERM, signal.SIG_IGN)))
+        await self._greet_and_wait(await self._obeying())
+
+    def blocking(self) -> None:
+        stop = threading.Event()
+        signal.signal(signal.SIGTERM, lambda *_: stop.set())
+        with socket.create_connection(self.peer) as sock:
+            sock.sendall(GREETING)
+            stop.wait()
+            sock.sendall(b"goodbye")
+
+    async def _obeying(self) -> asyncio.StreamWriter:
+        reader, writer = await asyncio.open_connection(*self.peer)
+
+        async def obey() -> None:
+            try:
+                while True:
+                    self.obey(await reader.readexactly(1), writer.write)
+            finally:
+                writer.write(b"goodbye")
+
+        self.task = asyncio.create_task(obey())
+        return writer
+
+    async def _greet_and_wait(self, writer: asyncio.StreamWriter) -> None:
+        writer.write(GREETING)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0.01)
+            self.note("finally")
+            writer.write(b", the end")
+
 
 if __name__ == "__main__":
-    asyncio.run(getattr(Program(*sys.argv[2:]), sys.argv[1])())
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as Linux does for a container's process 1
+    if (main := getattr(Program(*sys.argv[2:]), sys.argv[1])()) is not None:
+        asyncio.run(main)

@@ -29,6 +29,7 @@ class ContainerFollower:
 
     The first call has the current state, and "exited" always separates two runs.  A fault waits up
     to two seconds for ``on_state`` to return.  ``address`` is the node's control address.
+    With the ``uid`` of a pod that runs, a later pod of the same name counts as its deletion.
     """
 
     def __init__(
@@ -38,12 +39,19 @@ class ContainerFollower:
         namespace: str,
         pod: str,
         on_state: Callable[[ContainerState], Awaitable[None]],
+        uid: str = "",
+        on_sigterm: Callable[[], None] = lambda: None,
     ) -> None:
+        # Of the current run; see ``ContainerReport``.
+        self.signals = 0
+        self.variables: dict[str, str] = {}
+        self.account: dict[str, str] = {}
+        self._uid, self._on_sigterm = uid, on_sigterm
         self._address, self._connector = address, connector
         self._pod = f"{namespace}/{pod}"
         self._on_state = on_state
         self._report: ContainerReport | None = None
-        self._has_existed = False
+        self._has_existed = bool(uid)
         # The newest message of each kind that has not been sent.
         self._unsent: dict[str, dict[str, Any]] = {}
         self._has_unsent = asyncio.Event()
@@ -80,15 +88,20 @@ class ContainerFollower:
                 before = self._report
                 if before and report["container"] not in ("", before["container"]):
                     await self._change({"state": "exited", "container": ""})
+                if "account" in report:
+                    self.variables, self.account = report.pop("variables"), report.pop("account")
                 await self._change(report)
                 self._has_existed |= bool(report["container"])
                 self._unsent["acknowledged"] = {"acknowledged": report}
                 self._has_unsent.set()
 
     async def _change(self, report: ContainerReport) -> None:
-        if report != self._report:
-            self._report = report
+        before, self._report = self._report, report
+        if before is None or any(before[key] != report[key] for key in ("state", "container")):
             await self._on_state(report["state"])
+        known, self.signals = self.signals, report.get("signals", 0)
+        if self.signals > known:
+            self._on_sigterm()
 
     async def _reports(self) -> AsyncGenerator[ContainerReport, None]:
         while True:
@@ -96,7 +109,7 @@ class ContainerFollower:
                 async with (
                     NodeClient(self._address, self._connector) as node,
                     contextlib.aclosing(
-                        node.follow_container(self._pod, self._has_existed, self._feed())
+                        node.follow_container(self._pod, self._has_existed, self._feed(), self._uid)
                     ) as reports,
                 ):
                     async for report in reports:

@@ -381,11 +381,11 @@ class NodeClient(TypedClient):
         return cast("str", await self._call(NodeMethod.INCIDENT_OBSTACLE, incident=incident))
 
     def follow_container(
-        self, pod: str, has_existed: bool, feed: AsyncIterator[object]
+        self, pod: str, has_existed: bool, feed: AsyncIterator[object], uid: str = ""
     ) -> AsyncGenerator[ContainerReport, None]:
         """Yield the states of a pod's first container; use ``ContainerFollower``."""
         return self._stream(
-            NodeMethod.FOLLOW_CONTAINER, feed=feed, pod=pod, has_existed=has_existed
+            NodeMethod.FOLLOW_CONTAINER, feed=feed, pod=pod, has_existed=has_existed, uid=uid
         )
 
     async def halt_programs(self, kind: str) -> None:

@@ -282,6 +282,11 @@ class ContainerReport(TypedDict):
 
     state: ContainerState
     container: str
+    # How often the run has received SIGTERM.
+    signals: NotRequired[int]
+    # In a run's first report: its Kubernetes variables, and the files of its service account.
+    variables: NotRequired[dict[str, str]]
+    account: NotRequired[dict[str, str]]
 
 
 class TcpEnd(TypedDict):

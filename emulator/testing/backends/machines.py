@@ -78,8 +78,8 @@ class Machines(ABC):
         """Return the fault injector, for the cluster as it is now."""
 
     @abstractmethod
-    def network(self, api: RestClient, namespace: str, pod: str) -> AsyncioNetwork:
-        """Return the network as a pod's programs see it."""
+    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:
+        """Return the network as a pod's programs see it; with ``node``, without the API server."""
 
     @property
     def kubeconfig(self) -> Path:

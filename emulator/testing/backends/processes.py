@@ -152,12 +152,12 @@ class Processes(Machines):
         """See ``Machines``."""
         return RestClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
 
-    def network(self, api: RestClient, namespace: str, pod: str) -> RemoteNetwork:
+    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> RemoteNetwork:
         """See ``Machines``."""
 
         async def find() -> str:
-            found = await self.reachable_pod(api, namespace, pod)
-            return str(self.machine(found["spec"].get("nodeName") or "")["control"])
+            name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
+            return str(self.machine(name or "")["control"])
 
         return RemoteNetwork(find, f"{namespace}/{pod}")
 

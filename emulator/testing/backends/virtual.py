@@ -108,9 +108,12 @@ class Simulated(Machines):
         host_name = self.machine(name)["name"]
         return next(node for node in self._known().nodes if node.name == host_name)
 
-    async def container(self, api: RestClient, namespace: str, pod: str, name: str) -> Container:
+    async def container(
+        self, api: RestClient, namespace: str, pod: str, name: str, node: str = ""
+    ) -> Container:
         """A running container of a pod, the first by default; raises PodwireError."""
-        nodes = [node for node in self._known().nodes if _worker(node, namespace, pod)]
+        nodes = [each for each in self._known().nodes if _worker(each, namespace, pod)]
+        nodes = [self._node(node)] if node else nodes
         if len(nodes) == 1:  # no API server is needed
             await self.check_working(nodes[0].name)
         else:
@@ -123,9 +126,9 @@ class Simulated(Machines):
             raise PodwireError(f"{pod}: container {name or ''} is not running".replace("  ", " "))
         return container
 
-    def network(self, api: RestClient, namespace: str, pod: str) -> AsyncioNetwork:
+    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:
         """See ``Machines``."""
-        return _ContainerNetwork(lambda: self.container(api, namespace, pod, ""))
+        return _ContainerNetwork(lambda: self.container(api, namespace, pod, "", node))
 
     async def _reach_kubelet(self, node: NodeHost) -> None:
         """Wait for a slow kubelet; raise PodwireError for one that does not respond."""
@@ -200,6 +203,20 @@ class _ContainerNetwork(ChosenNetwork):
         server = await container.network.create_server(*arguments, **options)
         return _ContainerServer(server, container)
 
+    async def watch_exit(self, on_exit: Callable[[], None]) -> Callable[[], None]:
+        """Call ``on_exit`` before an exited container loses its network; return the undo."""
+        is_undone = asyncio.Event()
+
+        async def watch() -> None:
+            try:
+                await is_undone.wait()
+            finally:
+                if not is_undone.is_set():
+                    on_exit()
+
+        (await self._find()).beside(watch(), "exit")
+        return is_undone.set
+
 
 class _ContainerServer:
     """A listening socket that is closed when its container exits."""
@@ -207,16 +224,8 @@ class _ContainerServer:
     def __init__(self, server: Any, container: Container) -> None:
         self.address = server.address
         self._server = server
-        # Called as soon as the container has exited, while the pod's network still exists.
-        self.on_exit: Callable[[], None] = lambda: None
-        self._living = container.beside(self._live(), "server")
+        self._living = container.beside(asyncio.Event().wait(), "server")
         self._living.add_done_callback(lambda _: server.close())
-
-    async def _live(self) -> None:
-        try:
-            await asyncio.Event().wait()
-        finally:
-            self.on_exit()
 
     def is_serving(self) -> bool:
         """Whether it accepts connections."""
@@ -224,7 +233,6 @@ class _ContainerServer:
 
     def close(self) -> None:
         """Stop listening."""
-        self.on_exit = lambda: None
         self._living.cancel()
 
     async def wait_closed(self) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import enum
+import traceback
 import weakref
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -17,6 +18,7 @@ from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.errors import ErrorLog
 
 if TYPE_CHECKING:
+    import threading
     from collections.abc import Callable, Coroutine
     from concurrent.futures import ThreadPoolExecutor
 
@@ -71,6 +73,17 @@ class Instance:
     default_executor: ThreadPoolExecutor | None = field(default=None, repr=False)
     # What anyio stores for each event loop, such as its thread limiter and its workers.
     anyio_state: dict[Any, Any] = field(default_factory=dict, repr=False)
+    signal_handlers: dict[int, Any] = field(default_factory=dict, repr=False)
+    # The thread in which a blocking main function runs.
+    main_thread: threading.Thread | None = field(default=None, repr=False)
+    # Whether its application shuts down because of SIGTERM.
+    is_terminating: bool = False
+    # The container's variables that hide the host's, and the files of its service account.
+    variables: dict[str, str] = field(default_factory=dict, repr=False)
+    account: dict[str, str] = field(default_factory=dict, repr=False)
+    account_files: dict[str, Any] = field(default_factory=dict, repr=False)
+    # Its private subclass of each library class that stores a global setting.
+    subclasses: dict[type, type] = field(default_factory=dict, repr=False)
 
     def context(self) -> contextvars.Context:
         """Return a copy of the current context in which code belongs to this instance."""
@@ -82,6 +95,12 @@ class Instance:
         """Report an exception to the test, unless it is a cancellation or the program is dead."""
         if not (self.is_unwinding or isinstance(error, asyncio.CancelledError | SystemExit)):
             self.errors.add_exception(error)
+
+    def fail(self, error: BaseException) -> None:
+        """Report an exception that ends the program to the test, and to the container's log."""
+        self.record(error)
+        if not isinstance(error, SystemExit):
+            self.log("".join(traceback.format_exception(error)))
 
     def freeze(self) -> None:
         """Hold back all tasks, timers and callbacks until ``resume``."""
@@ -145,6 +164,12 @@ def is_dead() -> bool:
     """Return whether the calling code belongs to an instance that has been killed."""
     instance = CURRENT.get()
     return instance is not None and instance.state is State.DEAD
+
+
+def is_terminating() -> bool:
+    """Return whether the calling code belongs to an application that has received SIGTERM."""
+    instance = CURRENT.get()
+    return instance is not None and instance.is_terminating
 
 
 def outside_pods() -> contextvars.Context:

@@ -33,6 +33,8 @@ _CERTIFICATES: Final = "checks the dates of certificates by the virtual clock to
 _SHARED: Final = "makes a shared client replace the pooled connection of another pod"
 _NATIVE: Final = "rejects a client whose C code would use the host's network"
 _ERRORS: Final = "reports the unhandled exceptions of served code"
+_SIGNALS: Final = "keeps the signals of served code and of the test process apart"
+_ACCOUNT: Final = "gives each pod its own in-cluster configuration"
 _RESTARTS: Final = "lets an application start again after its pod restarts"
 
 TABLE: Final[dict[Library, dict[str, str]]] = {
@@ -55,7 +57,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
         "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
-        "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec "
+        "asyncio.BaseEventLoop: add_reader add_writer subprocess_exec "
         "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
         "sock_sendto": "reports the calls that virtual time rejects",
         "asyncio.Handle: _callback": "skips the cleanup blocks of crashed code, with sys.settrace",
@@ -66,6 +68,16 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "types.FrameType: f_trace": "skips the cleanup blocks of a crashed thread",
         "queue.Queue: get put": _PAUSES,
         "threading.Event: wait": _PAUSES,
+        "_signal: signal getsignal": _SIGNALS,
+        "signal: raise_signal pthread_kill alarm setitimer": _SIGNALS,
+        "os: kill": _SIGNALS,
+        "asyncio.BaseEventLoop: add_signal_handler remove_signal_handler": _SIGNALS,
+        "asyncio.BaseEventLoop: stop": "ends the container, not the test",
+        "asyncio: all_tasks": "returns only the tasks of the caller's pod",
+        "io: open": _ACCOUNT,
+        "os: stat": _ACCOUNT,
+        "os._Environ: __getitem__ __setitem__ __delitem__ __iter__ __len__": _ACCOUNT,
+        "ssl.SSLContext: load_verify_locations": _ACCOUNT,
         # While a serve block or a simulation is open.
         "threading.Thread: start run": _THREADS,
         "concurrent.futures.ThreadPoolExecutor: submit": _THREADS,
@@ -88,11 +100,19 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "aiohttp.AsyncResolver: resolve": f"{_LOOKUPS}, although aiodns is installed",
         "aiohttp.TCPConnector: _resolve_host": "keeps the DNS cache of a shared session to one pod",
         "aiohttp.web.Server: request_handler": _ERRORS,
+        "aiohttp.web.AppRunner: _shutdown_timeout": "lets requests finish after SIGTERM",
         "aiohttp.web.Application: _frozen": _RESTARTS,
         "aiohttp.web_app.CleanupContext: _exits": _RESTARTS,
     },
     Library("anyio", "4.16"): {"anyio.lowlevel.RunVar: _current_vars": _POOLS},
     Library("httpx", "0.29"): {"httpx.AsyncHTTPTransport: _pool": "connects from a chosen pod"},
+    Library("kubernetes", "37.0"): {
+        "kubernetes.client.Configuration: set_default get_default_copy": _ACCOUNT
+    },
+    Library("kubernetes_asyncio", "37.3"): {
+        "kubernetes_asyncio.client.Configuration: set_default get_default_copy": _ACCOUNT,
+        "kubernetes_asyncio.client.Configuration: get_default": _ACCOUNT,
+    },
     # Without these three, the socket's hook keeps the pods apart, but fails the request.
     Library("httpcore", "1.0"): {"httpcore._backends.sync.SyncStream: get_extra_info": _SHARED},
     Library("redis", "8.2"): {"redis.connection.AbstractConnection: connect": _SHARED},

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.instances.instance import is_dead
+from podwire.emulator.testing.instances.instance import is_dead, is_terminating
 from podwire.emulator.testing.serving.programs import SHUTDOWN_S
 
 if TYPE_CHECKING:
@@ -36,6 +36,7 @@ def asgi_application(app: AsgiApp) -> web.Application:
     server must cancel the handler when the client disconnects.
     """
     calls: set[asyncio.Task[Any]] = set()
+    sockets: dict[object, web.WebSocketResponse] = {}
     state: dict[str, Any] = {}
 
     async def with_state(scope: Message, receive: Any, send: Any) -> None:
@@ -50,18 +51,22 @@ def asgi_application(app: AsgiApp) -> web.Application:
 
     async def handle(request: web.Request) -> web.StreamResponse:
         if request.headers.get("Upgrade", "").lower() == "websocket":
-            socket: web.StreamResponse = await asyncio.shield(
-                start(_websocket(with_state, request))
-            )
+            call = start(_websocket(with_state, request, sockets))
+            call.add_done_callback(lambda _: sockets.pop(request.protocol, None))
+            socket: web.StreamResponse = await asyncio.shield(call)
             return socket
         exchange = _Exchange(request)
         start(exchange.run(with_state))
         return await exchange.response()
 
+    async def close_sockets(_: web.Application) -> None:
+        for socket in [*sockets.values()] if is_terminating() else ():
+            await socket.close(code=WSCloseCode.SERVICE_RESTART)
+
     async def finish_calls(_: web.Application) -> AsyncGenerator[None]:
         yield
         if calls:
-            await asyncio.wait(calls, timeout=SHUTDOWN_S)
+            await asyncio.wait(calls, timeout=None if is_terminating() else SHUTDOWN_S)
         for task in calls:
             task.cancel()
         if calls:
@@ -71,6 +76,7 @@ def asgi_application(app: AsgiApp) -> web.Application:
     found.router.add_route("*", "/{path:.*}", handle)
     found.cleanup_ctx.append(lambda _: _lifespan(app, state))
     found.cleanup_ctx.append(finish_calls)
+    found.on_shutdown.append(close_sockets)
     return found
 
 
@@ -208,7 +214,9 @@ class _Exchange:
             self._ended.set()
 
 
-async def _websocket(app: AsgiApp, request: web.Request) -> web.StreamResponse:
+async def _websocket(
+    app: AsgiApp, request: web.Request, accepted: dict[object, web.WebSocketResponse]
+) -> web.StreamResponse:
     scope = _scope(request, "websocket")
     wanted = request.headers.get("Sec-WebSocket-Protocol", "")
     scope["subprotocols"] = [each.strip() for each in wanted.split(",") if each.strip()]
@@ -227,7 +235,8 @@ async def _websocket(app: AsgiApp, request: web.Request) -> web.StreamResponse:
             return {"type": "websocket.receive", "text": message.data, "bytes": None}
         if message.type is WSMsgType.BINARY:
             return {"type": "websocket.receive", "bytes": message.data, "text": None}
-        return {"type": "websocket.disconnect", "code": socket.close_code or 1005}
+        code = WSCloseCode.SERVICE_RESTART if is_terminating() else socket.close_code
+        return {"type": "websocket.disconnect", "code": code or 1005}
 
     async def send(message: Message) -> None:
         nonlocal socket
@@ -236,6 +245,7 @@ async def _websocket(app: AsgiApp, request: web.Request) -> web.StreamResponse:
             socket = web.WebSocketResponse(protocols=(chosen,) if chosen else ())
             socket.headers.extend(_headers(message.get("headers") or ()))
             await socket.prepare(request)
+            accepted[request.protocol] = socket
         elif message["type"] == "websocket.close":
             if socket is not None:
                 code = message.get("code") or WSCloseCode.OK

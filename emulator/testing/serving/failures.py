@@ -74,7 +74,7 @@ ERRORS: Final = PatchSet(
     {
         "asyncio.BaseEventLoop: create_task": _create_task,
         "asyncio.BaseEventLoop: call_exception_handler": _call_exception_handler,
-        "asyncio.BaseEventLoop: add_reader add_writer add_signal_handler subprocess_exec "
+        "asyncio.BaseEventLoop: add_reader add_writer subprocess_exec "
         "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
         "sock_sendto": _not_simulated,
     }

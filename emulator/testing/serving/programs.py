@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.instances.instance import CURRENT, is_dead
+from podwire.emulator.testing.instances.instance import CURRENT, is_dead, is_terminating
 from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
@@ -29,44 +29,48 @@ AsgiApp = Callable[
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 _Application = web.Application | AsgiApp | WsgiApp | StreamHandler
-Program = _Application | Callable[[], _Application | Awaitable[_Application]]
+Program = _Application | Callable[[], object]
 
 # How long requests may continue when the test has left the program.
 SHUTDOWN_S: Final = 0.5
+# How long ``aiohttp.web.run_app`` lets them continue after SIGTERM.
+RUN_APP_SHUTDOWN_S: Final = 60.0
 
 
-def check_program(program: object, replicas: int) -> None:
-    """Raise UsageError if ``program`` cannot be served, or not in so many pods."""
-    if isinstance(program, web.Application):
-        if replicas > 1:
-            raise UsageError(
-                f"one aiohttp application cannot run in {replicas} replicas: pass a function "
-                "without arguments that creates it, as in serve(create_app, …)"
-            )
-    elif not _is_factory(program):
-        _check_application(program)
+def check_program(program: object, port: int | None, *, overlaps: bool) -> None:
+    """Raise UsageError if ``program`` cannot be served, or not in pods that run concurrently."""
+    if is_function(program):
+        return
+    _check_application(program)
+    if port is None:
+        raise UsageError(f"{program!r} is an application: pass port=")
+    if isinstance(program, web.Application) and overlaps:
+        raise UsageError(
+            "one aiohttp application cannot run in several pods: pass a function without "
+            "arguments that creates it, as in serve(create_app, …)"
+        )
+
+
+def is_application(program: object) -> bool:
+    """Return whether Podwire has a server for ``program``."""
+    return isinstance(program, web.Application) or len(_parameters(program) or ()) in (2, 3)
 
 
 def _check_application(program: object) -> None:
-    if not isinstance(program, web.Application) and len(_parameters(program) or ()) not in (2, 3):
+    if not is_application(program):
         raise UsageError(
             f"{program!r} cannot be served: expected an aiohttp application, an ASGI or WSGI "
             "application, 'async def handler(reader, writer)', or a function without arguments "
-            "that returns one of these"
+            "that returns one of these, listens on the port, or is a worker without a port"
         )
 
 
 @contextlib.asynccontextmanager
-async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Protocol]]:
-    """Run a program's startup and shutdown hooks around a block, which gets its protocol."""
-    application: Any = program
-    is_asgi = False
-    if _is_factory(application):
-        application = application()
-        if inspect.isawaitable(application):
-            application = await application
-        _check_application(application)
-    if not isinstance(application, web.Application):
+async def started(application: Any) -> AsyncGenerator[Callable[[], asyncio.Protocol]]:
+    """Run an application's startup and shutdown hooks around a block, which gets its protocol."""
+    _check_application(application)
+    is_asgi, is_adapted = False, not isinstance(application, web.Application)
+    if is_adapted:
         if is_asgi := len(_parameters(application) or ()) == 3:
             from podwire.emulator.testing.serving.asgi import asgi_application
 
@@ -84,11 +88,16 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
     with _reopened(parts):
         await runner.setup()
     assert runner.server is not None
-    handler = functools.partial(_handle, runner.server.request_handler)
+    busy: dict[object, asyncio.Event] = {}
+    handler = functools.partial(_handle, runner.server.request_handler, busy)
     assign("aiohttp.web.Server: request_handler", runner.server, handler)
     entered = [each.cleanup_ctx._exits for each in parts]
     try:
         yield runner.server
+        if is_terminating():
+            assign("aiohttp.web.AppRunner: _shutdown_timeout", runner, RUN_APP_SHUTDOWN_S)
+            if is_adapted:
+                await _drain(runner, runner.server, busy)
     finally:
         if is_dead():
             await _discard([context for contexts in entered for context in contexts])
@@ -98,14 +107,35 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
             await runner.cleanup()
 
 
-async def _handle(handler: Callable[[Any], Awaitable[Any]], request: web.BaseRequest) -> Any:
+async def _drain(
+    runner: web.AppRunner, server: web.Server, busy: dict[object, asyncio.Event]
+) -> None:
+    """Finish requests as uvicorn and gunicorn do; aiohttp's shutdown stops reading their bodies."""
+    for connection in server.connections:
+        if connection not in busy:
+            connection.force_close()
+    await runner.shutdown()
+    while busy:
+        await next(iter(busy.values())).wait()
+
+
+async def _handle(
+    handler: Callable[[Any], Awaitable[Any]],
+    busy: dict[object, asyncio.Event],
+    request: web.BaseRequest,
+) -> Any:
     """Record a handler's exception, which aiohttp turns into a response."""
+    busy[request.protocol] = asyncio.Event()
     try:
         return await handler(request)
     except Exception as error:
         if (instance := CURRENT.get()) and not isinstance(error, web.HTTPException):
             instance.record(error)
         raise
+    finally:
+        busy.pop(request.protocol).set()
+        if is_terminating():
+            request.protocol.close()
 
 
 def _applications(application: web.Application) -> list[web.Application]:
@@ -142,7 +172,8 @@ def _stream_protocol(handler: Callable[..., Any]) -> asyncio.Protocol:
             if inspect.isawaitable(result := handler(reader, writer)):
                 await result
         except asyncio.CancelledError:
-            if not is_dead():  # asyncio before 3.13 reports a cancelled handler as an error
+            # asyncio before 3.13 reports a cancelled handler as an error.
+            if not is_dead() and not is_terminating():
                 raise
         except Exception as error:
             if not is_dead():
@@ -155,7 +186,8 @@ def _stream_protocol(handler: Callable[..., Any]) -> asyncio.Protocol:
     return asyncio.StreamReaderProtocol(asyncio.StreamReader(), handle)
 
 
-def _is_factory(program: object) -> bool:
+def is_function(program: object) -> bool:
+    """Return whether ``program`` is a factory or a main function."""
     return not isinstance(program, web.Application) and _parameters(program) == []
 
 

@@ -5,83 +5,45 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import traceback
+import signal
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.instances.errors import ErrorLog
 from podwire.emulator.testing.instances.instance import Instance, State, outside_pods
+from podwire.emulator.testing.serving import signals
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
 from podwire.emulator.testing.serving.failures import MAIN_TASK
 from podwire.emulator.testing.serving.network.transports import PodTransport
-from podwire.emulator.testing.serving.programs import started
+from podwire.emulator.testing.serving.process import Process
 from podwire.emulator.testing.serving.teardown import unwind
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable, Generator
+    from collections.abc import Awaitable, Callable, Generator
 
-    from podwire.emulator.host.control.transport import Connector
-    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.serving.programs import Program
 
-# How often to try to listen in a container that has restarted, while its node still boots.
+T = TypeVar("T")
+
+# How often to try to reach a container that has restarted, while its node still boots.
 RETRY_S: Final = 0.05
 # The lifespans of this many killed instances stay stopped; older ones are cancelled.
 MAX_KILLED: Final = 100
 # A socket error waits at most this long for the report that it was caused by the container's exit.
 EXIT_REPORT_S: Final = 5.0
+# The kubelet takes this long to notice the exit of a terminating container.  The pod's network,
+# which it then removes, sends the program's last data in the meantime.
+EXIT_NOTICED_S: Final = 0.5
 EXIT_FAILED: Final = 1
 EXIT_KILLED: Final = 137
-
-
-class _Run:
-    """One instance of the program, and the task that runs its startup and shutdown hooks."""
-
-    def __init__(self, instance: Instance, program: Program) -> None:
-        loop = asyncio.get_running_loop()
-        self.instance = instance
-        self.context = instance.context()
-        self.protocol: asyncio.Future[Callable[[], asyncio.Protocol]] = loop.create_future()
-        self.killed: asyncio.Future[None] = loop.create_future()
-        self.is_unwound = False
-        self.main: asyncio.Task[None] | None = None
-        self._program = program
-        self._stopping = asyncio.Event()
-
-    async def start(self) -> Callable[[], asyncio.Protocol]:
-        """Run the startup hooks, and raise their error."""
-        self.main = asyncio.create_task(self._main(), name=MAIN_TASK, context=self.context.copy())
-        either: set[asyncio.Future[Any]] = {self.main, self.protocol}
-        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        if self.main.cancelled():
-            raise PodwireError("the application's startup was cancelled")
-        if self.main.done():
-            self.main.result()
-        return self.protocol.result()
-
-    async def _main(self) -> None:
-        async with started(self._program) as protocol:
-            self.protocol.set_result(protocol)
-            await self._stopping.wait()
-
-    async def shut_down(self) -> None:
-        """Run the shutdown hooks unless the program is stopped, and raise their error."""
-        if self.main is not None and self.protocol.done() and self.instance.state is State.RUNNING:
-            self._stopping.set()
-            await asyncio.wait({self.main, self.killed}, return_when=asyncio.FIRST_COMPLETED)
-            if not self.killed.done() and not self.main.cancelled():
-                self.main.result()
-
-    def kill(self) -> None:
-        """Stop the program for good."""
-        if not self.killed.done():
-            self.killed.set_result(None)
-            self.instance.kill()
 
 
 class Replica:
@@ -90,36 +52,48 @@ class Replica:
     def __init__(
         self,
         program: Program,
-        pod: tuple[str, str],
-        network: AsyncioNetwork,
-        node: tuple[str, Connector],
-        listening: tuple[int, ssl.SSLContext | None],
+        listening: tuple[int | None, ssl.SSLContext | None],
+        machines: Machines,
+        api: RestClient,
+        pod: Object,
     ) -> None:
-        """``pod`` is a namespace and a name; ``node`` is the way to its node's control address."""
         self._loop = asyncio.get_running_loop()
         self._program = program
-        self._namespace, self._pod = pod
-        self._network = network
-        self._addresses: tuple[str, ...] = ()
         self._port, self._tls = listening
+        key = self._namespace, self._pod = pod["metadata"]["namespace"], pod["metadata"]["name"]
+        machine, uid = machines.machine(pod["spec"]["nodeName"]), pod["metadata"]["uid"]
+        self.place = (*key, machine["name"])
+        self._network = machines.network(api, *self.place)
         self._outside = outside_pods()
-        self._follower = ContainerFollower(*node, *pod, self._on_state)
-        self._errors = ErrorLog("/".join(pod))
-        self._runs: deque[_Run] = deque()
+        self._follower = ContainerFollower(
+            machine["control"], machines.transport, *key, self._on_state, uid, self._on_sigterm
+        )
+        self._errors = ErrorLog("/".join(key))
+        self._runs: deque[Process] = deque()
         self._following: asyncio.Task[None] | None = None
         self._serving: asyncio.Task[None] | None = None
-        self._first_start: asyncio.Future[None] = self._loop.create_future()
+        # Awaited by the test, unless a workload has created the pod later.
+        self._first_start: asyncio.Future[None] | None = None
         self._is_closing = False
         # The program has ended, and the node has not reported the container's exit yet.
         self._is_exiting = False
 
     async def start(self) -> None:
-        """Return when the program listens; raise the error of its startup."""
-        self._addresses = (*await self._network.getaddrinfo(self._pod),)  # from its /etc/hosts
+        """Return when the program has started; raise the error of its startup."""
+        self._first_start = self._loop.create_future()
+        self.follow()
+        await self._first_start
+
+    def follow(self) -> None:
+        """Run the program whenever the pod's container runs."""
         self._following = asyncio.create_task(
             self._follow(), name="served.follow", context=self._outside.copy()
         )
-        await self._first_start
+
+    async def until_removed(self) -> None:
+        """Wait until the program of a deleted pod has stopped; its node may learn of it late."""
+        if (run := self._living()) is not None:
+            await asyncio.wait({run.killed})
 
     async def close(self) -> None:
         """Shut the program down, and cancel the tasks that remain."""
@@ -136,7 +110,8 @@ class Replica:
             if self._following is not None:
                 self._following.cancel()
             while self._runs:
-                await unwind(self._runs.pop().instance)
+                await unwind(self._runs[-1].instance)
+                self._runs.pop()
             if self._following is not None:
                 await asyncio.wait({self._following})
             self._errors.report()
@@ -161,10 +136,10 @@ class Replica:
             run.instance.resets_connections = False
             self._report_exit(run, EXIT_KILLED)  # in case the injection was interrupted
 
-    def _living(self) -> _Run | None:
+    def _living(self) -> Process | None:
         return self._runs[-1] if self._runs and not self._runs[-1].killed.done() else None
 
-    def _exit(self, run: _Run, code: int) -> None:
+    def _exit(self, run: Process, code: int) -> None:
         """End the container because its program has exited."""
         if run is self._living():
             self._on_exit(run)
@@ -172,14 +147,21 @@ class Replica:
             text = f"the program of pod/{self._pod} exited with code {code} while it started"
             self._fail_start(PodwireError(text))
             # After the lines that wait for the log.
-            self._loop.call_soon(self._report_exit, run, code, context=self._outside.copy())
+            delay_s = EXIT_NOTICED_S if self._follower.signals else 0
+            self._loop.call_later(
+                delay_s, self._report_exit, run, code, context=self._outside.copy()
+            )
 
-    def _on_exit(self, run: _Run) -> None:
+    def _on_sigterm(self) -> None:
+        if (run := self._living()) is not None:
+            signals.deliver(run.instance, signal.SIGTERM)
+
+    def _on_exit(self, run: Process) -> None:
         if run is self._living():
             self._is_exiting = True
             self._kill()
 
-    async def _check_container(self, run: _Run) -> None:
+    async def _check_container(self, run: Process) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_REPORT_S):
                 try:
@@ -187,7 +169,7 @@ class Replica:
                 except (OSError, PodwireError):
                     await asyncio.wait({run.killed})
 
-    def _report_exit(self, run: _Run, code: int) -> None:
+    def _report_exit(self, run: Process, code: int) -> None:
         if self._is_exiting and self._runs and run is self._runs[-1]:
             self._follower.report_exit(code)
 
@@ -203,7 +185,7 @@ class Replica:
 
     def _fail_start(self, error: Exception) -> bool:
         """Raise ``error`` in the test if it still waits for the first start."""
-        if self._first_start.done():
+        if self._first_start is None or self._first_start.done():
             return False
         self._first_start.set_exception(error)
         return True
@@ -219,12 +201,10 @@ class Replica:
         elif run is not None:
             run.instance.resume()
         elif not self._is_closing and not self._is_exiting:
-            instance = Instance(
-                self._namespace, self._pod, self._network, log=self._log, addresses=self._addresses
-            )
-            run = self._outside.copy().run(_Run, instance, self._program)
+            instance = Instance(self._namespace, self._pod, self._network, log=self._log)
+            run = self._outside.copy().run(Process, instance, self._program, self._port, self._exit)
             instance.errors = self._errors
-            instance.exit = functools.partial(self._exit, run)
+            instance.variables, instance.account = self._follower.variables, self._follower.account
             if not isinstance(self._loop, SimLoop):
                 instance.check_container = functools.partial(self._check_container, run)
             self._runs.append(run)
@@ -246,27 +226,48 @@ class Replica:
                 self._follower.write_log, text, context=self._outside.copy()
             )
 
-    async def _serve(self, run: _Run) -> None:
+    async def _serve(self, run: Process) -> None:
         """Start an instance and listen for it, until cancelled."""
         await self._unwind_killed()
-        try:
-            server = await self._listen(run, await run.start())
-        except Exception as error:
-            error.add_note(f"The program of pod/{self._pod} failed to start.")
-            if not self._fail_start(error):
-                run.instance.record(error)
-                self._log("".join(traceback.format_exception(error)))
-                self._exit(run, EXIT_FAILED)
-            return
-        if hasattr(server, "on_exit"):  # in virtual time, this is earlier than the node's report
-            server.on_exit = functools.partial(self._outside.copy().run, self._on_exit, run)
-        try:
-            self._follower.report_ready()
-            if not self._first_start.done():
+        with contextlib.ExitStack() as stack:
+            try:
+                await self._retrying(functools.partial(self._enter, run, stack))
+                await run.start()
+                if run.protocol is not None:
+                    server = await self._listen(run, run.protocol)
+                    run.stop_listening = stack.callback(server.close)
+                    if run.instance.is_terminating:
+                        server.close()
+                elif self._tls is not None:
+                    raise UsageError("tls= does not apply to a main function: set up TLS in it")
+            except Exception as error:
+                error.add_note(f"The program of pod/{self._pod} failed to start.")
+                if not self._fail_start(error):
+                    run.instance.fail(error)
+                    self._exit(run, EXIT_FAILED)
+                return
+            if not run.killed.done():
+                self._follower.report_ready()
+            if self._first_start is not None and not self._first_start.done():
                 self._first_start.set_result(None)
             await self._loop.create_future()
-        finally:
-            server.close()
+
+    async def _enter(self, run: Process, stack: contextlib.ExitStack) -> None:
+        run.instance.addresses = (*await self._network.getaddrinfo(self._pod),)  # from /etc/hosts
+        # In virtual time, this is earlier than the node's report.
+        if watch := getattr(self._network, "watch_exit", None):
+            on_exit = functools.partial(self._outside.copy().run, self._on_exit, run)
+            stack.callback(await watch(on_exit))
+
+    async def _retrying(self, call: Callable[[], Awaitable[T]]) -> T:
+        """Call a function of the container's network, whose node may still boot."""
+        while True:
+            try:
+                return await call()
+            except (ConnectionError, PodwireError):
+                if self._first_start is not None and not self._first_start.done():
+                    raise
+                await asyncio.sleep(RETRY_S)
 
     async def _unwind_killed(self) -> None:
         """Release the locks of earlier instances, without running their shutdown hooks."""
@@ -275,13 +276,11 @@ class Replica:
             self._runs.popleft()
         for run in list(self._runs)[:-1]:
             if not run.is_unwound:
-                await unwind(
-                    run.instance, (MAIN_TASK, LIFESPAN_TASK) if run.protocol.done() else ()
-                )
+                await unwind(run.instance, (MAIN_TASK, LIFESPAN_TASK) if run.protocol else ())
                 run.is_unwound = True
 
     async def _listen(
-        self, run: _Run, factory: Callable[[], asyncio.Protocol]
+        self, run: Process, factory: Callable[[], asyncio.Protocol]
     ) -> asyncio.AbstractServer:
         if self._tls is not None:
             factory = functools.partial(TlsAccepting, factory, self._tls, self._loop)
@@ -293,14 +292,7 @@ class Replica:
         def accept() -> Any:
             return PodTransport(run.instance, run.context.copy(), start)
 
-        host = None if any(":" in each for each in self._addresses) else "0.0.0.0"
-        while True:
-            try:
-                server: asyncio.AbstractServer
-                server = await self._network.create_server(accept, host, self._port)
-            except (ConnectionError, PodwireError):
-                if not self._first_start.done():
-                    raise
-                await asyncio.sleep(RETRY_S)
-            else:
-                return server
+        host = None if any(":" in each for each in run.instance.addresses) else "0.0.0.0"
+        listen = functools.partial(self._network.create_server, accept, host, self._port or 0)
+        server: asyncio.AbstractServer = await self._retrying(listen)
+        return server

@@ -1,4 +1,4 @@
-"""The pods of one ``serve`` block."""
+"""Runs a program in the pods of one ``serve`` block, including those that a workload adds later."""
 
 from __future__ import annotations
 
@@ -6,64 +6,87 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.client.container_watch import OUTSIDE_PROGRAM
-from podwire.emulator.cluster.client.program_pods import program_pod
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.testing.instances.freezer import can_hold
 from podwire.emulator.testing.serving.failures import ERRORS, EXITS
+from podwire.emulator.testing.serving.in_cluster import IN_CLUSTER
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
+from podwire.emulator.testing.serving.signals import LOOP_SIGNALS, SIGNALS
 from podwire.emulator.testing.serving.threads import threads_in_pods
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.informer import Informer
     from podwire.emulator.testing.serving.replica import Replica
 
 
-def pod_names(name: str, replicas: int | None) -> list[str]:
-    """Return the names of the pods; raise UsageError for an invalid number of replicas."""
-    if replicas is None:
-        return [name]
-    if type(replicas) is not int or replicas < 1:
-        raise UsageError(f"replicas must be a positive integer, got {replicas!r}")
-    return [f"{name}-{number}" for number in range(replicas)]
+def is_running(pod: Object) -> bool:
+    """Return whether a pod's container has started."""
+    return bool(dig(pod, "status", "phase") == "Running")
 
 
-def served_pod(
-    name: str, namespace: str, labels: Mapping[str, str], node: str, *, spread: bool
-) -> Object:
-    """Return a pod that is Ready only while its program listens.
+class Replicas:
+    """The replicas of one program; ``places`` lists those of a cluster by namespace, pod, node."""
 
-    With ``spread``, it prefers a node without other pods that have its labels.
-    """
-    pod = program_pod(name, namespace, labels, node)
-    pod["metadata"]["annotations"] = {OUTSIDE_PROGRAM: "true"}
-    if spread:
-        term = {
-            "labelSelector": {"matchLabels": dict(labels)},
-            "topologyKey": "kubernetes.io/hostname",
-        }
-        preferred = [{"weight": 100, "podAffinityTerm": term}]
-        pod["spec"]["affinity"] = {
-            "podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}
-        }
-    return pod
+    def __init__(
+        self, create: Callable[[Object], Replica], places: dict[tuple[str, str, str], Replica]
+    ) -> None:
+        self._create = create
+        self._places = places
+        self._by_uid: dict[str, Replica] = {}
+        self._tasks: dict[asyncio.Task[None], None] = {}
 
-
-@contextlib.asynccontextmanager
-async def running(replicas: Sequence[Replica]) -> AsyncGenerator[None]:
-    """Start all replicas concurrently, and shut them down when the block exits."""
-    loop = asyncio.get_running_loop()
-    exits = EXITS.installed(loop) if can_hold(loop) else contextlib.nullcontext()
-    with threads_in_pods(), copied_to_pods(), ERRORS.installed(loop), exits:
+    @contextlib.asynccontextmanager
+    async def running(self, pods: Sequence[Object], later: Informer | None) -> AsyncGenerator[None]:
+        """Start all replicas concurrently, and shut them down when the block exits."""
+        loop = asyncio.get_running_loop()
         async with contextlib.AsyncExitStack() as stack:
-            for replica in replicas:
-                stack.push_async_callback(replica.close)
-            starting = [asyncio.create_task(each.start(), name="served.start") for each in replicas]
-            try:
-                await asyncio.gather(*starting)
-            finally:
-                for task in starting:
-                    task.cancel()
+            hooks = [threads_in_pods(), copied_to_pods(), ERRORS.installed(loop)]
+            hooks += [SIGNALS.installed(), LOOP_SIGNALS.installed(loop), IN_CLUSTER.installed()]
+            for each in (*hooks, *([EXITS.installed(loop)] if can_hold(loop) else [])):
+                stack.enter_context(each)
+            stack.push_async_callback(self._close)
+            for pod in pods:
+                starting = self._add(pod).start()
+                self._tasks[asyncio.create_task(starting, name="served.start")] = None
+            await asyncio.gather(*self._tasks)
+            if later is not None:
+                later.add_handler(self._on_change)
+                self._tasks[asyncio.create_task(later.run(), name="served.pods")] = None
             yield
+
+    def _add(self, pod: Object) -> Replica:
+        replica = self._by_uid[pod["metadata"]["uid"]] = self._create(pod)
+        self._places[replica.place] = replica
+        return replica
+
+    def _on_change(self, _: str, old: Object | None, new: Object | None) -> None:
+        if new is not None and is_running(new) and new["metadata"]["uid"] not in self._by_uid:
+            self._add(new).follow()
+        elif new is None and old is not None and (uid := old["metadata"]["uid"]) in self._by_uid:
+            task = asyncio.create_task(self._retire(uid), name="served.retire")
+            self._tasks[task] = None
+            task.add_done_callback(self._tasks.pop)
+
+    async def _retire(self, uid: str) -> None:
+        await self._by_uid[uid].until_removed()
+        await self._remove(uid)
+
+    async def _remove(self, uid: str) -> None:
+        replica = self._by_uid[uid]
+        try:
+            await replica.close()
+        finally:
+            if self._places.get(replica.place) is replica:
+                del self._places[replica.place]
+        del self._by_uid[uid]
+
+    async def _close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        async with contextlib.AsyncExitStack() as stack:
+            for uid in self._by_uid:
+                stack.push_async_callback(self._remove, uid)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+ACCOUNT_FILES: Final = ("token", "ca.crt", "namespace")
 
 
 class NotInClusterError(PodwireError):

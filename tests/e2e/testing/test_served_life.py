@@ -140,7 +140,7 @@ def test_frozen_code_resumes_with_its_state(run: Run, target: str) -> None:
     async def check(cluster: Cluster) -> None:
         app = Ticker()
         async with (
-            cluster.serve(app, name="app", port=80, node="node-1"),
+            cluster.serve(app, name="app", port=80, node="node-1", grace_period=0),
             cluster.session(node="node-0") as http,
         ):
             async with cluster.hang(target):

@@ -13,6 +13,7 @@ import pytest
 
 import podwire
 from podwire import Cluster
+from podwire.emulator.kube.client.resource import PODS
 from tests.support import mortal_programs
 
 if TYPE_CHECKING:
@@ -21,25 +22,38 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.e2e
 
-# A step is a method of the subject, or a command that the peer sends.
+# A step is a method of the subject, a command that the peer sends, or "receive" for one byte.
 STEPS = {
-    "stream": ("a kill", "a terminate", "stop a resume kill", "stop kill", "stop a kill", "x"),
-    "protocol": ("a kill", "a terminate", "x"),
-    "thread": ("a kill", "a terminate", "stop a resume kill", "stop a kill", "x"),
+    "stream": (
+        "a kill",
+        "a terminate a expire",
+        "stop a resume kill",
+        "stop kill",
+        "stop a kill",
+        "x",
+    ),
+    "protocol": ("a kill", "x"),
+    "thread": ("a kill", "stop a resume kill", "stop a kill", "x"),
     "selecting": ("a kill", "stop a kill"),
     "deaf_stream": ("a kill",),
     "deaf_thread": ("kill", "a kill"),
+    "draining": ("terminate receive a x",),
+    "returning": ("a terminate", "stop terminate resume"),
+    "exiting": ("a terminate",),
+    "cancelling": ("a terminate",),
+    "removing": ("terminate a x",),
+    "blocking": ("terminate",),
 }
 CASES = [(program, steps) for program, all_steps in STEPS.items() for steps in all_steps]
-# In real time, the node resets the connections of a frozen or deleted pod.
-RESET_IN_REAL_TIME = ("stop kill", "a terminate")
+# In real time, the node resets the connections of a frozen pod, and at the end of a grace period.
+RESET_IN_REAL_TIME = ("stop kill", "a terminate a expire")
 
 
 class Result(NamedTuple):
     received: bytes
     end: str
     disk: str
-    exit_code: int | None
+    exit_code: int
 
 
 def take_notes(disk: Path) -> str:
@@ -68,9 +82,11 @@ class Process:
     async def terminate(self) -> None:
         self._process.terminate()
 
-    async def exit_code(self) -> int | None:
+    expire = kill
+
+    async def exit_code(self) -> int:
         code = await self._process.wait()
-        return None if code == -signal.SIGTERM else code if code >= 0 else 128 - code
+        return code if code >= 0 else 128 - code
 
 
 class Pod:
@@ -78,6 +94,7 @@ class Pod:
         self._cluster = cluster
         self._hanging = contextlib.AsyncExitStack()
         self._is_deleted = False
+        self._api = cluster._api.client
 
     async def delivered(self) -> None:
         """Wait until the pod's kernel has acknowledged what the peer has sent."""
@@ -99,12 +116,22 @@ class Pod:
 
     async def terminate(self) -> None:
         self._is_deleted = True
+        await self._set_finalizers(["example.com/exit-code"])
         await self._cluster.delete("pod/app")
 
-    async def exit_code(self) -> int | None:
+    async def expire(self) -> None:
+        await self._api.delete(PODS, "default", "app", grace_period_s=1)
+
+    async def _set_finalizers(self, names: list[str]) -> None:
+        await self._api.patch(PODS, "default", "app", {"metadata": {"finalizers": names}})
+
+    async def exit_code(self) -> int:
         if self._is_deleted:
-            await self._cluster.wait("pod/app", "delete")
-            return None
+            exited = "jsonpath={.status.containerStatuses[0].state.terminated.reason}"
+            ended = await self._cluster.wait("pod/app", exited, timeout=60)
+            await self._set_finalizers([])
+            assert ended is not None
+            return int(ended["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"])
         status = "jsonpath={.status.containerStatuses[0].restartCount}=1"
         await self._cluster.wait("pod/app", status, timeout=60)
         pod = await self._cluster.wait("pod/app")
@@ -120,10 +147,10 @@ async def play(subject: Any, accepted: asyncio.Queue[Any], program: str, steps: 
         if len(step) == 1:
             writer.write(step.encode())
             await subject.delivered()
-        else:
+        elif step != "receive":
             await getattr(subject, step)()
             is_stopped = step == "stop"
-        if "deaf" not in program and step in ("a", "resume") and not is_stopped:
+        if "deaf" not in program and step in ("a", "resume", "receive") and not is_stopped:
             received += await reader.readexactly(1)
     try:
         received, end = received + await reader.read(), "FIN"
@@ -169,7 +196,8 @@ async def as_pod(cluster: Cluster, program: str, steps: str, disk: Path) -> Resu
             tasks.append(asyncio.create_task(main()))
         return handler
 
-    async with asyncio.timeout(120), cluster.serve(start, name="app", port=80):
+    served, port = (main, None) if "terminate" in steps else (start, 80)
+    async with asyncio.timeout(120), cluster.serve(served, name="app", port=port, grace_period=99):
         received, end, code = await play(Pod(cluster), accepted, program, steps)
     server.close()
     return Result(received, end, take_notes(disk), code)

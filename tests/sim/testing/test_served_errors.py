@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -135,8 +136,8 @@ def test_only_assertions_and_rejections_count_if_they_are_swallowed() -> None:
         except Exception:
             logging.getLogger("app").exception("retrying")
 
-    def handle_signal() -> None:
-        asyncio.get_running_loop().add_signal_handler(15, print)
+    def set_alarm() -> None:
+        signal.alarm(0)
 
     def submit() -> None:
         ThreadPoolExecutor().submit(fail_assertion)
@@ -148,6 +149,6 @@ def test_only_assertions_and_rejections_count_if_they_are_swallowed() -> None:
         "logged-assertion": gathering(lambda: logging_it(fail_assertion)),
         "pool": gathering(submit),
         "bind": gathering(swallow_rejection),
-        "signal": gathering(handle_signal),
+        "signal": gathering(set_alarm),
     }
     assert errors_of(served) == {name: [True] for name in served} | {"handled": [], "logged": []}

@@ -10,9 +10,11 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.kubelet.outside_container import OutsideContainer
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import HANG
+from podwire.emulator.userland.workloads.in_cluster import ACCOUNT, ACCOUNT_FILES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -60,16 +62,20 @@ class Followers:
         self._followers[follower] = None
         listening = asyncio.create_task(self._listen(follower, call), name="follower")
         try:
-            sent = None
+            sent, uid = None, call.param("uid", str, "")
             while True:
                 changed, kubelet = self._changed, self._kubelet()
+                worker = None if kubelet is None else kubelet.workers.get(follower.pod)
+                if worker is not None and uid not in ("", worker.pod.uid):
+                    return  # a StatefulSet has replaced the pod
                 if (report := self._report(follower.pod)) != sent:
-                    yield (sent := report)
+                    is_new = uid and (sent is None or sent["container"] != report["container"])
+                    sent, container = report, self._container(follower.pod)
+                    yield _with_environment(report, container) if is_new and container else report
                     continue
-                exists = kubelet is not None and follower.pod in kubelet.workers
                 if has_existed and kubelet is not None and kubelet.lacks(follower.pod):
                     return
-                has_existed |= exists
+                has_existed |= worker is not None
                 await wait_for_event(changed, POLL_S if report["state"] == "exited" else None)
         finally:
             listening.cancel()
@@ -110,4 +116,18 @@ class Followers:
         if container is None or self.halted not in ("", HANG):
             return {"state": "exited", "container": ""}
         is_frozen = container.is_frozen or self.halted == HANG
-        return {"state": "frozen" if is_frozen else "running", "container": container.container_id}
+        run = container.container_id
+        report: ContainerReport = {"state": "frozen" if is_frozen else "running", "container": run}
+        if isinstance(container, OutsideContainer) and container.signals:
+            report["signals"] = container.signals
+        return report
+
+
+def _with_environment(report: ContainerReport, container: Container) -> ContainerReport:
+    env, files = container.env.items(), container.files
+    variables = {key: text for key, text in env if key.startswith(("KUBERNETES_", "HOSTNAME"))}
+    paths = {name: f"{ACCOUNT}/{name}" for name in ACCOUNT_FILES}
+    account = {
+        name: files.read(path).decode() for name, path in paths.items() if files.exists(path)
+    }
+    return {**report, "variables": variables, "account": account}

@@ -26,6 +26,7 @@ from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.program import SERVICE_ACCOUNT
+from podwire.emulator.userland.workloads.in_cluster import ACCOUNT_FILES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
 # How long the last output of a killed program is waited for.
 LAST_OUTPUT_S: Final = 1.0
 POLL_S: Final = 0.05
-ACCOUNT_FILES: Final = ("token", "ca.crt", "namespace")
 
 
 class Keeper:

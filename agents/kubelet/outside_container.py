@@ -1,0 +1,32 @@
+"""The container of a program that runs outside the node, such as the code of ``Cluster.serve``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.kubelet.container import Container
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.userland.workloads.context import ContainerContext, Program
+
+
+class OutsideContainer(Container):
+    """Runs until it is killed, and counts each SIGTERM for the program's owner."""
+
+    def __init__(self, on_signal: Callable[[], None], **fields: Any) -> None:
+        super().__init__(**fields)
+        self.signals = 0
+        self._on_signal = on_signal
+
+    def program(self) -> Program:
+        """See ``Container``."""
+        return self._count_signals
+
+    async def _count_signals(self, ctx: ContainerContext) -> int:
+        while True:
+            await ctx.stop.wait()
+            ctx.stop.clear()
+            self.signals += 1
+            self._on_signal()

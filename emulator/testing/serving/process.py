@@ -1,0 +1,190 @@
+"""Runs a served program as the first process of its container, from its start to its exit."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import ipaddress
+import signal
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
+from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods, rejection
+from podwire.emulator.testing.serving import signals
+from podwire.emulator.testing.serving.failures import MAIN_TASK
+from podwire.emulator.testing.serving.network.pod import kernel_task
+from podwire.emulator.testing.serving.programs import is_application, is_function, started
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.serving.programs import Program
+
+# A main function that exits this soon after it begins, or listens, has failed to start.
+START_S: Final = 0.1
+# How long a function may take to return an application or to listen, in real and virtual time.
+LISTEN_WITHIN_S: Final = 60.0
+LISTEN_WITHIN_VIRTUAL_S: Final = 300.0
+# How long a main function has to handle SIGTERM when the test has left it.
+LAST_GRACE_S: Final = 5.0
+
+
+class _WatchedNetwork(ChosenNetwork):
+    """Reports each address at which a program starts to listen."""
+
+    def __init__(self, network: AsyncioNetwork, on_listen: Callable[[str, int], None]) -> None:
+        super().__init__(lambda: asyncio.sleep(0, network))
+        self._on_listen = on_listen
+
+    async def create_server(self, *arguments: Any, **options: Any) -> Any:
+        server = await super().create_server(*arguments, **options)
+        self._on_listen(*server.address[:2])
+        return server
+
+
+class Process:
+    """One instance of a program: an application with its hooks, or a main function."""
+
+    def __init__(
+        self,
+        instance: Instance,
+        program: Program,
+        port: int | None,
+        on_exit: Callable[[Process, int], None],
+    ) -> None:
+        self.instance = instance
+        self.context = instance.context()
+        self.killed: asyncio.Future[None] = instance.loop.create_future()
+        self.is_unwound = False
+        # Set when an application has started; a main function listens by itself.
+        self.protocol: Callable[[], asyncio.Protocol] | None = None
+        self.stop_listening: Callable[[], None] = lambda: None
+        self._program, self._port, self._on_exit = program, port, on_exit
+        self._main: asyncio.Task[None] | None = None
+        self._ready: asyncio.Future[None] = instance.loop.create_future()
+        self._addresses: dict[int, str] = {}
+        self._is_application = not is_function(program)
+        self._has_started = False
+        self._is_exiting = False
+        self._stopping = asyncio.Event()
+        instance.exit = self._exit
+        instance.network = _WatchedNetwork(instance.network, self._on_listen)
+
+    async def start(self) -> None:
+        """Return when the program can receive traffic; raise the error of its startup."""
+        main = asyncio.create_task(self._run(), name=MAIN_TASK, context=self.context.copy())
+        self._main = main
+        if self._port is not None:
+            await self._until_ready(main)
+        if not self._is_application:
+            await asyncio.wait({main}, timeout=START_S)
+        if main.cancelled():
+            raise PodwireError("the application's startup was cancelled")
+        if main.done():
+            main.result()
+            self._on_exit(self, 0)
+        self._has_started = True
+        main.add_done_callback(self._on_end)
+
+    async def _until_ready(self, main: asyncio.Task[None]) -> None:
+        is_virtual = isinstance(self.instance.loop, SimLoop)
+        limit_s = LISTEN_WITHIN_VIRTUAL_S if is_virtual else LISTEN_WITHIN_S
+        either: set[asyncio.Future[None]] = {main, self._ready}
+        done, _ = await asyncio.wait(either, timeout=limit_s, return_when=asyncio.FIRST_COMPLETED)
+        if not done and not self._is_application:
+            found = ", ".join(f"port {port} at {host}" for port, host in self._addresses.items())
+            raise TimeoutError(
+                f"{self._program!r} neither returned an application nor listened on port "
+                f"{self._port} within {limit_s:g} s (it listens on {found or 'no port'}): listen "
+                "at 0.0.0.0, or omit port= if it is a worker"
+            )
+        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+
+    def _on_listen(self, host: str, port: int) -> None:
+        self._addresses[port] = host
+        is_reachable = port == self._port and not ipaddress.ip_address(host).is_loopback
+        if is_reachable and not self._is_application and not self._ready.done():
+            self._ready.set_result(None)
+
+    async def _run(self) -> None:
+        result: Any = self._program
+        if not self._is_application:
+            is_blocking = self._port is None and not inspect.iscoroutinefunction(result)
+            result = await asyncio.to_thread(self._call_blocking) if is_blocking else result()
+            if inspect.isawaitable(result):
+                result = await result
+            if self._port is None or self._ready.done():
+                if is_application(result):
+                    text = "returns an application: pass port=, on which it must not listen itself"
+                    raise rejection(UsageError(f"{self._program!r} {text}"))
+                return
+            self._is_application = True
+        self.instance.signal_handlers.setdefault(signal.SIGTERM, self._terminate)
+        async with started(result) as self.protocol:
+            self._ready.set_result(None)
+            await self._stopping.wait()
+
+    def _call_blocking(self) -> Any:
+        self.instance.main_thread = threading.current_thread()
+        try:
+            return self._program()  # type: ignore[call-arg]
+        finally:
+            self.instance.main_thread = None
+
+    def _terminate(self, *_: object) -> None:
+        self.instance.is_terminating = True
+        outside_pods().run(self.stop_listening)
+        self._stopping.set()
+
+    def _on_end(self, main: asyncio.Task[None]) -> None:
+        if not self.killed.done() and (error := None if main.cancelled() else main.exception()):
+            self.instance.fail(error)
+        if not self._is_exiting:
+            self._finish(int(main.cancelled() or main.exception() is not None))
+
+    def _exit(self, code: int) -> None:
+        if self._is_application or self._is_exiting or not self._has_started:
+            outside_pods().run(self._on_exit, self, code)
+        else:
+            outside_pods().run(self._finish, code)
+
+    def _finish(self, code: int) -> None:
+        """Cancel the remaining tasks and wait for them, as ``asyncio.run`` does, and then exit."""
+
+        async def finish() -> None:
+            if tasks:
+                await asyncio.wait(tasks)
+            self._on_exit(self, code)
+
+        self._is_exiting = True
+        if not self.killed.done():
+            tasks = freezer.tasks(self.instance.loop, CURRENT, self.instance)
+            for task in tasks:
+                task.cancel()
+            kernel_task(self.instance, finish())
+
+    async def shut_down(self) -> None:
+        """Run the shutdown hooks or the SIGTERM handler of a running program; raise its error."""
+        if self._main is None or not self._has_started or self.instance.state is not State.RUNNING:
+            return
+        if self._is_application:
+            self._main.remove_done_callback(self._on_end)
+            self._stopping.set()
+            await asyncio.wait({self._main, self.killed}, return_when=asyncio.FIRST_COMPLETED)
+            if not self.killed.done() and not self._main.cancelled():
+                self._main.result()
+        elif callable(self.instance.signal_handlers.get(signal.SIGTERM)):
+            signals.deliver(self.instance, signal.SIGTERM)
+            await asyncio.wait({self.killed}, timeout=LAST_GRACE_S)
+
+    def kill(self) -> None:
+        """Stop the program for good."""
+        if not self.killed.done():
+            self.killed.set_result(None)
+            self.instance.kill()

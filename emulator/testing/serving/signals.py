@@ -1,0 +1,122 @@
+"""Gives each instance its own signal handlers, which never affect the test process.
+
+Served code is process 1 of its container, so Linux discards a signal that it does not handle.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import os
+import signal
+import sys
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.instance import CURRENT, in_pods, outside_pods
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
+from podwire.emulator.testing.serving.network.errors import rejected
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.instances.instance import Instance
+
+EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
+
+
+def deliver(instance: Instance, number: int) -> None:
+    """Run the handler of a signal in the pod; a frozen instance runs it when it resumes."""
+
+    async def handle() -> None:
+        try:
+            if instance.main_thread is None:
+                _raise_signal(instance, None, number)
+            else:  # the handler of a blocking program may block too
+                await asyncio.to_thread(_raise_signal, instance, None, number)
+        except Exception as error:
+            instance.fail(error)
+            instance.exit(1)
+
+    instance.loop.call_soon(lambda: asyncio.create_task(handle()), context=instance.context())
+
+
+def _call(handler: Callable[..., Any], *args: Any) -> None:
+    try:
+        handler(*args)
+    except KeyboardInterrupt:  # it would end the test run
+        sys.exit(EXIT_INTERRUPTED)
+
+
+def _getsignal(instance: Instance, _: object, number: int) -> Any:
+    if number not in signal.valid_signals():
+        raise ValueError("signal number out of range")
+    default = signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL
+    return instance.signal_handlers.get(number, default)
+
+
+def _signal(instance: Instance, _: object, number: int, handler: Any) -> Any:
+    is_on_loop = asyncio._get_running_loop() is instance.loop
+    if not is_on_loop and threading.current_thread() is not instance.main_thread:
+        raise ValueError("signal only works in main thread of the main interpreter")
+    if not callable(handler) and handler not in (signal.SIG_DFL, signal.SIG_IGN):
+        raise TypeError("signal handler must be signal.SIG_IGN, signal.SIG_DFL, or a callable")
+    previous = _getsignal(instance, None, number)
+    instance.signal_handlers[number] = handler
+    return previous
+
+
+def _raise_signal(instance: Instance, _: object, number: int) -> None:
+    if number and callable(handler := _getsignal(instance, None, number)):
+        _call(handler, int(number), None)
+
+
+def _kill(instance: Instance, original: Hook, pid: int, number: int) -> None:
+    if pid == os.getpid():
+        _raise_signal(instance, None, number)
+    else:
+        original(pid, number)
+
+
+def _reject_timer(instance: Instance, *_: object) -> None:
+    raise rejected(instance, "a timer that sends SIGALRM", "use asyncio.timeout")
+
+
+def _add_handler(instance: Instance, _: Hook, sig: int, callback: Any, *args: Any) -> None:
+    if asyncio.iscoroutine(callback) or inspect.iscoroutinefunction(callback):
+        raise TypeError("coroutines cannot be used with add_signal_handler()")
+    context, call_soon = contextvars.copy_context(), instance.loop.call_soon_threadsafe
+    _signal(instance, None, sig, lambda *_: call_soon(_call, callback, *args, context=context))
+
+
+def _all_tasks(instance: Instance, original: Hook, loop: Any = None) -> Any:
+    """Handlers often cancel all tasks, which must not include those of the test or the cluster."""
+    if (loop or asyncio.get_running_loop()) is not instance.loop:
+        return original(loop)
+    own = outside_pods().run(freezer.tasks, instance.loop, CURRENT, instance)
+    return {*own, asyncio.current_task(instance.loop)} - {None}
+
+
+SIGNALS: Final = PatchSet(
+    {
+        "_signal: signal": in_pods(_signal),
+        "_signal: getsignal": in_pods(_getsignal),
+        "signal: raise_signal": in_pods(_raise_signal),
+        "signal: pthread_kill": in_pods(lambda own, _, __, number: _raise_signal(own, _, number)),
+        "signal: alarm setitimer": in_pods(_reject_timer),
+        "os: kill": in_pods(_kill),
+        "asyncio: all_tasks": in_pods(_all_tasks),
+    },
+    redirect_builtins=True,
+)
+LOOP_SIGNALS: Final = PatchSet(
+    {
+        "asyncio.BaseEventLoop: add_signal_handler": in_pods(_add_handler),
+        "asyncio.BaseEventLoop: remove_signal_handler": in_pods(
+            lambda instance, _, sig: instance.signal_handlers.pop(sig, None) is not None
+        ),
+        "asyncio.BaseEventLoop: stop": in_pods(lambda instance, _: instance.exit(0)),
+    }
+)

@@ -1,0 +1,362 @@
+"""Served code as a worker or a workload, with SIGTERM and an in-cluster configuration."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import ssl
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from aiohttp import web
+
+import podwire
+from podwire import Cluster, PodwireError, UsageError
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.testing.instances.errors import ServedCodeWarning
+from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+
+    Check = Callable[[Cluster], Awaitable[None]]
+    Run = Callable[[Check], None]
+
+pytestmark = pytest.mark.e2e
+
+EXITED = "jsonpath={.status.containerStatuses[0].lastState.terminated.exitCode}"
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Cluster]:
+    cluster = Cluster(nodes=2).start()
+    yield cluster
+    cluster.stop()
+
+
+def simulate(check: Check, **settings: Any) -> None:
+    async def main() -> None:
+        async with Cluster(nodes=2, time="virtual", **settings) as cluster:
+            await check(cluster)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+@pytest.fixture(params=["real", "virtual"])
+def run(request: pytest.FixtureRequest) -> Run:
+    if request.param == "virtual":
+        return simulate
+    cluster = request.getfixturevalue("running")
+    return lambda check: podwire.run(lambda: check(cluster))
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(60):
+        while not condition():
+            await asyncio.sleep(0.05)
+
+
+async def forever() -> None:
+    await asyncio.Event().wait()
+
+
+async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    writer.write(socket.gethostname().encode())
+    writer.close()
+
+
+@pytest.mark.parametrize("is_blocking", [False, True])
+def test_a_worker_restarts_when_it_returns_or_raises(is_blocking: bool) -> None:
+    runs: list[str | None] = []
+
+    def end() -> None:
+        runs.append(podwire.current_pod())
+        if len(runs) == 2:
+            raise RuntimeError("no queue")
+
+    async def worker() -> None:
+        await asyncio.sleep(5 if len(runs) < 2 else 9999)
+        end()
+
+    def blocking() -> None:
+        time.sleep(5 if len(runs) < 2 else 9999)
+        end()
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(blocking if is_blocking else worker, name="worker"):
+            await cluster.wait("pod/worker", f"{EXITED}=0")
+            await cluster.wait("pod/worker", f"{EXITED}=1")
+            await cluster.wait("pod/worker", timeout=60)
+            assert "RuntimeError: no queue" in await cluster.logs("worker", previous=True)
+        assert runs == ["worker"] * 2
+
+    with pytest.warns(ServedCodeWarning, match="no queue"):
+        simulate(check)
+
+
+def test_mistakes_in_a_main_function_are_reported() -> None:
+    async def failing() -> None:
+        raise KeyError("QUEUE")
+
+    async def local() -> None:
+        await (await asyncio.start_server(greet, "127.0.0.1", 80)).serve_forever()
+
+    async def public() -> None:
+        await (await asyncio.start_server(greet, "0.0.0.0", 80)).serve_forever()
+
+    async def both() -> Any:
+        await asyncio.start_server(greet, "0.0.0.0", 80)
+        return greet
+
+    async def check(cluster: Cluster) -> None:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        wrong: list[tuple[Any, dict[str, Any], type[Exception], str]] = [
+            (failing, {}, KeyError, "QUEUE"),
+            (lambda: None, {}, PodwireError, "exited with code 0 while it started"),
+            (greet, {}, UsageError, "pass port="),
+            (web.Application, {}, UsageError, "pass port="),
+            (both, {"port": 80}, UsageError, "pass port="),
+            (local, {"port": 80}, TimeoutError, "port 80 at 127.0.0.1.*omit port="),
+            (public, {"port": 80, "tls": tls}, UsageError, "tls="),
+            (forever, {"kind": "Job"}, UsageError, "kind must be"),
+            (forever, {"grace_period": 0.5}, UsageError, "grace_period must be"),
+            (forever, {"pre_stop": 31}, UsageError, "pre_stop must not exceed"),
+            (web.Application(), {"port": 80, "kind": "Deployment"}, UsageError, "pass a function"),
+            (lambda: signal.alarm(1), {}, UsageError, "SIGALRM"),
+        ]
+        for program, options, error, message in wrong:
+            with pytest.raises(error, match=message):
+                async with cluster.serve(program, name="app", **options):
+                    pass
+
+    with pytest.warns(ServedCodeWarning):
+        simulate(check)
+
+
+def test_signals_follow_pre_stop_and_stay_in_their_pod() -> None:
+    received: list[tuple[str | None, int]] = []
+
+    async def worker() -> None:
+        def note(*_: object) -> None:
+            received.append((podwire.current_pod(), round(time.monotonic())))
+
+        os.kill(os.getpid(), signal.SIGTERM)
+        signal.raise_signal(signal.SIGKILL)
+        assert signal.signal(signal.SIGTERM, note) is signal.SIG_DFL
+        await forever()
+
+    async def check(cluster: Cluster) -> None:
+        own = signal.getsignal(signal.SIGTERM)
+        async with cluster.serve(worker, name="w", replicas=2, pre_stop=5, grace_period=20):
+            assert signal.getsignal(signal.SIGTERM) is own
+            await asyncio.sleep((began := int(time.monotonic()) + 1) - time.monotonic())
+            await cluster.delete("pod/w-1")
+            await cluster.wait("pod/w-1", "delete")
+            assert (received, round(time.monotonic())) == ([("w-1", began + 5)], began + 20)
+        assert received[1:] == [("w-0", began + 20)]
+
+    simulate(check)
+
+
+@pytest.mark.parametrize("interface", ["aiohttp", "asgi", "wsgi"])
+def test_an_application_finishes_its_requests_after_sigterm(run: Run, interface: str) -> None:
+    events: list[str] = []
+    body = b"x" * 300_000
+
+    async def respond() -> bytes:
+        events.append("request")
+        await until(lambda: "refused" in events)
+        await asyncio.sleep(0.7)  # longer than the end of a serve block allows
+        return body
+
+    async def handle(_: web.Request) -> web.Response:
+        return web.Response(body=await respond())
+
+    async def cleanup(_: object) -> None:
+        events.append("shutdown")
+
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] == "lifespan":
+            await send({"type": f"{(await receive())['type']}.complete"})
+            await cleanup(message := await receive())
+            await send({"type": f"{message['type']}.complete"})
+        else:
+            await send({"type": "http.response.start", "status": 200})
+            await send({"type": "http.response.body", "body": await respond()})
+
+    def wsgi(environ: Any, start_response: Any) -> list[bytes]:
+        events.append("request")
+        while "refused" not in events:
+            time.sleep(0.7)
+        start_response("200 OK", [])
+        return [body]
+
+    async def check(cluster: Cluster) -> None:
+        app = web.Application()
+        app.router.add_get("/", handle)
+        app.on_cleanup.append(cleanup)
+        program: Any = {"aiohttp": app, "asgi": asgi, "wsgi": wsgi}[interface]
+        async with (
+            cluster.serve(program, name="app", port=80, grace_period=300),
+            cluster.session() as http,
+        ):
+            address = (await cluster.get("pod/app"))["status"]["podIP"]
+            request = asyncio.ensure_future(http.get("http://app/"))
+            await until(lambda: events)
+            await cluster.delete("pod/app")
+            with contextlib.suppress(ConnectionRefusedError):
+                async with asyncio.timeout(60):
+                    while True:
+                        (await cluster.network("client").open_connection(address, 80))[1].close()
+                        await asyncio.sleep(0.1)
+            events.append("refused")
+            assert await (await request).read() == body
+            await cluster.wait("pod/app", "delete", timeout=60)
+            assert events[2:] == ([] if interface == "wsgi" else ["shutdown"])
+
+    run(check)
+
+
+def test_asgi_finishes_uploads_and_closes_websockets_after_sigterm() -> None:
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        assert scope["type"] != "lifespan"
+        data, message = b"", await receive()
+        if scope["type"] == "websocket":
+            await send({"type": "websocket.accept"})
+            assert (await receive())["code"] == 1012
+            return
+        while message["more_body"]:
+            data, message = data + message["body"], await receive()
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": data})
+
+    async def check(cluster: Cluster) -> None:
+        async def upload() -> AsyncGenerator[bytes]:
+            yield b"before "
+            await asyncio.sleep(1)
+            await cluster.delete("pod/app")
+            assert (await websocket.receive()).data == 1012
+            yield b"after"
+
+        async with cluster.serve(asgi, name="app", port=80), cluster.session() as http:
+            websocket = await http.ws_connect("http://app/")
+            assert await (await http.post("http://app/", data=upload())).text() == "before after"
+            await cluster.wait("pod/app", "delete", timeout=5)
+
+    simulate(check)
+
+
+def test_a_rolling_restart_replaces_the_instances_of_a_deployment(run: Run) -> None:
+    started: list[str] = []
+    stopped: list[str] = []
+
+    async def name(_: web.Request) -> web.Response:
+        return web.Response(text=os.environ["HOSTNAME"])
+
+    async def main() -> None:
+        app = web.Application()
+        app.router.add_get("/", name)
+        runner = web.AppRunner(app, handle_signals=True)
+        await runner.setup()
+        await web.TCPSite(runner, port=80).start()
+        started.append(socket.gethostname())
+        try:
+            await forever()
+        finally:
+            await runner.cleanup()
+            await asyncio.get_running_loop().getaddrinfo("web", 80)  # it still has its network
+            stopped.append(socket.gethostname())
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            cluster.serve(main, name="web", port=80, replicas=2, kind="Deployment"),
+            cluster.session() as http,
+        ):
+            assert await (await http.get("http://web/")).text() in started
+            restart = await cluster.exec("node-0", "kubectl", "rollout", "restart", "deploy/web")
+            assert restart.exit_code == 0, restart
+            await until(lambda: len(stopped) == 2 == len(cluster._served))
+            assert sorted(stopped) == sorted(started[:2])
+            assert await (await http.get("http://web/")).text() in started[2:]
+        assert (sorted(stopped), len({*started}), cluster._served) == (sorted(started), 4, {})
+
+    run(check)
+
+
+def test_the_pods_of_a_stateful_set_have_names_and_are_replaced(run: Run) -> None:
+    greetings: list[tuple[str, str]] = []
+
+    async def member() -> None:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, (stop := asyncio.Event()).set)
+        own = socket.gethostname()
+        await asyncio.start_server(greet, port=7000)
+        while not any(each[0] == own for each in greetings):
+            with contextlib.suppress(ConnectionError):
+                peer = f"raft-{1 - int(own[-1])}.raft"
+                reader, writer = await asyncio.open_connection(peer, 7000)
+                greetings.append((own, (await reader.read()).decode()))
+                writer.close()
+            await asyncio.sleep(0.05)
+        await stop.wait()
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(member, name="raft", replicas=2, kind="StatefulSet"):
+            await until(lambda: len(greetings) == 2)
+            assert sorted(greetings) == [("raft-0", "raft-1"), ("raft-1", "raft-0")]
+            greetings.clear()
+            await cluster.delete("pod/raft-0")
+            await until(lambda: greetings)
+            assert greetings == [("raft-0", "raft-1")]
+        assert not (
+            await cluster._api.client.list(PODS, "default", label_selector="app=raft")
+        ).items
+
+    run(check)
+
+
+def read_account(name: str) -> str | None:
+    return Path(ACCOUNT, name).read_text() if os.path.isdir(ACCOUNT) else None
+
+
+def test_each_pod_has_its_own_in_cluster_configuration(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    import kr8s.asyncio
+    from kubernetes_asyncio import client, config
+
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+    tokens: list[str | None] = []
+    users: dict[str, str] = {}
+
+    async def operator() -> None:
+        config.load_incluster_config()
+        tokens.append(token := read_account("token"))
+        await until(lambda: len(tokens) == 2)
+        async with client.ApiClient() as api:
+            assert api.configuration.api_key == {"BearerToken": f"Bearer {token}"}
+            review = client.V1SelfSubjectReview()
+            found: Any = await client.AuthenticationV1Api(api).create_self_subject_review(review)
+        pod = await kr8s.asyncio.objects.Pod.get(dict(os.environ)["HOSTNAME"])
+        users[pod.name] = found.status.user_info.username
+        await forever()
+
+    def seen_by_the_test() -> object:
+        default = client.Configuration.get_default_copy()
+        return os.getenv("KUBERNETES_SERVICE_HOST"), read_account("token"), default.api_key
+
+    async def check(cluster: Cluster) -> None:
+        before = seen_by_the_test()
+        account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "op"}}
+        await cluster.apply(account)
+        async with cluster.serve(operator, name="op", replicas=2, service_account="op"):
+            await until(lambda: len(users) == 2)
+            assert seen_by_the_test() == before
+        assert users == dict.fromkeys(("op-0", "op-1"), "system:serviceaccount:default:op")
+        assert tokens[0] != tokens[1]
+
+    run(check)
