@@ -10,6 +10,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.testing.schedule import faults_with_blocks, read_timetable
@@ -118,7 +119,7 @@ def _from_version_1(text: str) -> dict[str, Any]:
 
 def _steps(faults: list[dict[str, Any]], block: int) -> Iterator[Step]:
     for raw, entry in zip(faults, read_timetable(faults), strict=True):
-        options = [each for each in raw.items() if each[0] not in ("at", "for", entry.kind.name)]
+        options = [each for each in raw.items() if each[0] not in ("at", "for", *KINDS)]
         for_us = 0 if entry.lasts_s is None else max(1, round(entry.lasts_s * SECOND))
         at_us = round(entry.at_s * SECOND)
         yield Step(at_us, for_us, entry.kind.name, entry.places, (*options,), block)
