@@ -10,11 +10,13 @@ from __future__ import annotations
 from typing import Any, Final, Literal, NamedTuple
 
 # What a fault applies to, which determines its arguments and how it is injected:
-#   link      the packets between one or two sides; its settings are those of an ``Impairment``
-#   process   a machine, a program or pods
-#   incident  the kernels of nodes
-#   action    the connections between one or two sides; it happens once, and needs no healing
-Shape = Literal["link", "process", "incident", "action"]
+#   link        the packets between one or two sides; its settings are those of an ``Impairment``
+#   process     a machine, a program or pods
+#   incident    the kernels of nodes
+#   action      the connections between one or two sides
+#   disruption  pods, which are replaced through the API server.  kubectl has its subcommand, and
+#               ``chaos()`` injects it only if ``faults=`` names it
+Shape = Literal["link", "process", "incident", "action", "disruption"]
 
 
 class Draw(NamedTuple):
@@ -36,8 +38,8 @@ class FaultKind(NamedTuple):
 
     name: str
     shape: Shape
-    # The line in ``podwire --help``.
-    summary: str
+    # The line in ``podwire --help``; without one, it has no subcommand.
+    summary: str = ""
     # The options that a schedule accepts, and the values of settings that are not given.
     options: tuple[str, ...] = ()
     defaults: tuple[tuple[str, Any], ...] = ()
@@ -51,6 +53,8 @@ class FaultKind(NamedTuple):
     stops: bool = False
     kills: bool = False
     machines_only: bool = False
+    # False if it happens once, and needs no healing.
+    lasts: bool = True
     # For an action: the noun for what it counts.
     unit: str = ""
 
@@ -61,11 +65,6 @@ class FaultKind(NamedTuple):
     def has_sides(self) -> bool:
         """True if it takes one or two lists of names, instead of one name."""
         return self.shape in ("link", "action")
-
-    @property
-    def lasts(self) -> bool:
-        """True if it stays until it is healed."""
-        return self.shape != "action"
 
 
 _IMPAIRMENTS: Final = ("loss", "delay", "jitter", "rate", "duplicate", "reorder", "corrupt")
@@ -143,10 +142,28 @@ _TABLE: Final = (
         "reset the established TCP connections of pods or nodes",
         options=("namespace",),
         draws=(Draw("reset", 1),),
+        lasts=False,
         unit="connection",
     ),
+    FaultKind(
+        "delete_pod",
+        "disruption",
+        options=("namespace",),
+        draws=(Draw("delete_pod", 2, alias="delete"),),
+        lasts=False,
+    ),
+    FaultKind(
+        "rollout_restart",
+        "disruption",
+        options=("namespace",),
+        draws=(Draw("rollout_restart", 2, alias="rollout"),),
+        simpler="delete_pod",
+        lasts=False,
+    ),
+    FaultKind("drain", "disruption", draws=(Draw("drain", 2),), machines_only=True),
 )
 KINDS: Final = {kind.name: kind for kind in _TABLE}
+SUBCOMMANDS: Final = {kind.name: kind for kind in _TABLE if kind.summary}
 
 
 def names_of(*shapes: Shape) -> list[str]:

@@ -74,10 +74,10 @@ GENERAL: Final = {name: text for group in _GROUPS.values() for name, text in gro
 
 def groups() -> dict[str, dict[str, str]]:
     """Return the one-line helps of the built-in subcommands, by task."""
-    from podwire.emulator.base.fault_kinds import KINDS
+    from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 
-    *others, last = (name for name, kind in KINDS.items() if kind.lasts)
-    faults = {name: kind.summary for name, kind in KINDS.items()}
+    *others, last = (name for name, kind in SUBCOMMANDS.items() if kind.lasts)
+    faults = {name: kind.summary for name, kind in SUBCOMMANDS.items()}
     faults["heal"] = f"undo the faults of {', '.join(others)} and {last}"
     return {**_GROUPS, FAULTS: faults}
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.fields import TOP, Fields, type_name
@@ -224,9 +224,9 @@ def _cluster(value: Any) -> tuple[str, ClusterSpec]:
 
 
 def _step(value: object, where: str, spec: ClusterSpec) -> Step:
-    if isinstance(value, dict) and not KINDS.keys().isdisjoint(value):
+    if isinstance(value, dict) and not SUBCOMMANDS.keys().isdisjoint(value):
         return _inject(value, where)
-    fields = _fields(value, where, ("apply", *_COMMAND_FIELDS, *KINDS, "heal"))
+    fields = _fields(value, where, ("apply", *_COMMAND_FIELDS, *SUBCOMMANDS, "heal"))
     key = next((name for name in ("apply", "heal") if name in fields), "")
     if not key:
         return _command(fields, where, spec)

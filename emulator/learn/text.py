@@ -9,7 +9,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, selected_cluster
-from podwire.emulator.base.fault_kinds import KINDS, names_of
+from podwire.emulator.base.fault_kinds import SUBCOMMANDS, names_of
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.learn.lesson import Apply, FaultStep, Lesson, Step
@@ -24,7 +24,7 @@ DEFAULT_CLUSTER: Final = "lesson"
 _COMMAND_IN_PROSE: Final = (
     rf"\bpodwire (?!(?:{'|'.join(names_of('link', 'process', 'action'))})[)'])"
     r"(?:exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
-    rf"|{'|'.join(KINDS)}|heal|join|stop|start|down|nodes (?:add|remove))"
+    rf"|{'|'.join(SUBCOMMANDS)}|heal|join|stop|start|down|nodes (?:add|remove))"
     r"\b(?! --name| --help|:)"
 )
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")

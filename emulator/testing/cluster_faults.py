@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.cluster.faults import disruptions
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
 from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.diagnosis.matrix import trace_matrix
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
 from podwire.emulator.net.faults import CRASH, ProcessFault
@@ -35,7 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.matrix import Matrix
-    from podwire.emulator.net.faults import Fault
+    from podwire.emulator.net.faults import Fault, Target
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable
     from podwire.emulator.testing.serving.replica import Replica
@@ -349,14 +353,85 @@ class ClusterFaults(ClusterObjects):
         """
         return self._inject("incident", name, nodes=nodes, probability=probability)
 
+    async def delete_pod(self, name: str, *, namespace: str = "default") -> str | None:
+        """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.
+
+        ``name`` and ``namespace`` name pods as for ``cut``.  Of several, the oldest is deleted.
+        The result is None if all are already terminating or gone.  Only a controller recreates it.
+
+        Raises ``UsageError`` for an unknown name.
+        """
+        injector, target = await self._plan_disruption("delete_pod", name, namespace)
+        pods = await injector._resolver.pods_of(target)
+        if (pod := await disruptions.delete_oldest(self._api.client, pods)) is None:
+            return None
+        self._note_disrupted("delete_pod: deleted", pod)
+        return name_of(pod)
+
+    async def rollout_restart(self, name: str, *, namespace: str = "default") -> None:
+        """Start to replace the pods of a workload, like ``kubectl rollout restart``.
+
+        ``name`` is a Deployment, StatefulSet or DaemonSet in ``namespace``, such as
+        ``deployment/web``.  ``wait`` returns when the rollout is complete.
+
+        Raises ``UsageError`` for any other name, and for a workload that is paused, or whose
+        update strategy is ``OnDelete`` or has a partition.
+        """
+        _, workload = await self._plan_disruption("rollout_restart", name, namespace)
+        await disruptions.restart(self._api.client, workload, cluster_time())
+        self._disrupted.add(workload)
+        self._journal.add(f"rollout_restart: {workload.argument}")
+
+    @fault
+    @contextlib.asynccontextmanager
+    async def drain(self, node: str) -> AsyncGenerator[None]:
+        """Drain a node like ``kubectl drain``, and uncordon it when the ``async with`` block exits.
+
+        The block starts when ``node`` is cordoned and its pods begin to terminate.  Evictions that
+        a PodDisruptionBudget rejects are retried every 5 seconds during the block.  Pods without a
+        controller, those of DaemonSets, and those of the test's sessions stay.  A node that was
+        already cordoned stays cordoned.
+
+        Raises ``UsageError`` for an unknown node.
+        """
+
+        def is_chosen(pod: disruptions.Pod) -> bool:
+            is_client = (namespace_of(pod), name_of(pod)) in self._chaos.client_pods
+            return controller_of(pod) is not None and not is_client
+
+        _, target = await self._plan_disruption("drain", node, "default")
+        on_evict = functools.partial(self._note_disrupted, "drain: evicted")
+        with self._journal.fault(f"{node} is drained", cluster_time()):
+            async with disruptions.draining(self._api.client, target.name, is_chosen, on_evict):
+                yield
+
+    async def _plan_disruption(
+        self, kind: str, name: str, namespace: str
+    ) -> tuple[Injector, Target]:
+        check_text(kind, name, "pass one name")
+        with python_remedies():
+            injector = await self._injector()
+            return injector, await injector.plan_disruption(KINDS[kind], name, namespace)
+
+    @functools.cached_property
+    def _disrupted(self) -> set[Target]:
+        """The workloads that have lost pods since the last ``chaos()`` block began."""
+        return set()
+
+    def _note_disrupted(self, what: str, pod: disruptions.Pod) -> None:
+        self._journal.add(f"{what} pod {key_of(pod)}")
+        if workload := disruptions.workload_of(pod):
+            self._disrupted.add(workload)
+
     @fault
     def schedule(self, timetable: Timetable) -> AbstractAsyncContextManager[None]:
         """Inject faults at scheduled times during an ``async with`` block.
 
         ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
         such as ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of
-        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident`` and
-        ``reset``, and may set that method's keyword arguments, in the command line's units.
+        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident``, ``reset``,
+        ``delete_pod``, ``rollout_restart`` and ``drain``, and may set that method's keyword
+        arguments, in the command line's units.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
         that one has been healed, which can be later than ``at``.

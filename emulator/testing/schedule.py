@@ -7,6 +7,7 @@ A list in YAML.  Each entry begins ``at`` a time, and ends after ``for`` or with
     - {at: 30s, for: 5s, crash: node-1}
     - {at: 40s, incident: dns-race, nodes: node-0, probability: 30%}
     - {at: 50s, reset: [web, client]}
+    - {at: 60s, rollout_restart: deployment/web}
 """
 
 from __future__ import annotations
@@ -202,6 +203,7 @@ def _check_options(kind: FaultKind, places: tuple[str, ...], options: dict[str, 
         return
     if kind.shape == "process":
         check_process_fault(places[0], kind, parse_setting("delay", options.get("delay", 0)))
+    if not kind.has_sides:
         if len(split_names(places[0])) != 1:
             raise UsageError(f"{kind}: expected one name; write an entry for each")
         readings(places[0], namespace)
@@ -245,13 +247,14 @@ def _predecessors(
         for entry in entries
         for name in [entry.places[0].removeprefix("node/")]
     ]
+    drains = [entry.kind.name == "drain" for entry in entries]
     found: list[list[int]] = [[] for _ in entries]
     for (i, earlier), (j, later) in itertools.combinations(enumerate(entries), 2):
         if targets[i].isdisjoint(targets[j]):
             continue
         if earlier.ends_s <= later.at_s:
             found[j].append(i)
-        elif stops_machine[i] and stops_machine[j]:
+        elif (stops_machine[i] and stops_machine[j]) or (drains[i] and drains[j]):
             raise UsageError(
                 f"schedule: {later.kind} of {later.places[0]} at {later.at_s:g} s overlaps its "
                 f"{earlier.kind} at {earlier.at_s:g} s; end the earlier fault in time with 'for'"

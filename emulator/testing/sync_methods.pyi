@@ -210,6 +210,15 @@ class SyncMethods:
     ) -> AbstractContextManager[None]:
         """Give nodes a kernel bug during a ``with`` block, like ``podwire incident``.  See ``Cluster.incident``."""
 
+    def delete_pod(self, name: str, *, namespace: str = "default") -> str | None:
+        """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.  See ``Cluster.delete_pod``."""
+
+    def rollout_restart(self, name: str, *, namespace: str = "default") -> None:
+        """Start to replace the pods of a workload, like ``kubectl rollout restart``.  See ``Cluster.rollout_restart``."""
+
+    def drain(self, node: str) -> AbstractContextManager[None]:
+        """Drain a node like ``kubectl drain``, and uncordon it when the ``with`` block exits.  See ``Cluster.drain``."""
+
     def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
         """Inject faults at scheduled times during a ``with`` block.  See ``Cluster.schedule``."""
 

@@ -14,6 +14,7 @@ from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.node_volumes import NodeVolume, describe_volume, mark_volumes
 from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
+from podwire.emulator.cluster.faults.disruptions import evict, pods_to_drain
 from podwire.emulator.cluster.faults.planner import host_of
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.kube.client.config import KubeConfig
@@ -70,7 +71,7 @@ class Removal:
                 raise PodwireError(f"{fault}; no node was removed")
             for name in drained:
                 fault = _why_unreachable(status, name)
-                if fault and await _pods(client, removal._node_name(name)):
+                if fault and await pods_to_drain(client, removal._node_name(name)):
                     raise PodwireError(f"{_cannot_drain(name, fault)}; no node was removed")
             yield removal
 
@@ -169,7 +170,7 @@ async def _drain(
     """
     if not await _cordon(client, node):
         return []
-    pods = await _pods(client, node)
+    pods = await pods_to_drain(client, node)
     remains = f"{name} remains in the cluster, cordoned"
     clock = asyncio.get_running_loop().time
     try:
@@ -178,7 +179,9 @@ async def _drain(
                 await _evict(client, pod)
             uids = {pod["metadata"]["uid"] for pod in pods}
             check_at = clock()
-            while left := [p for p in await _pods(client, node) if p["metadata"]["uid"] in uids]:
+            while left := [
+                p for p in await pods_to_drain(client, node) if p["metadata"]["uid"] in uids
+            ]:
                 if clock() >= check_at:
                     check_at = clock() + FAULT_POLL_S
                     status = await supervisor.status()
@@ -207,33 +210,12 @@ async def _delete_stopped(client: RestClient, pod: Object) -> None:
             raise
 
 
-async def _pods(client: RestClient, node: str) -> list[Object]:
-    """The pods that a drain evicts."""
-    pods = (await client.list(PODS, field_selector=f"spec.nodeName={node}")).items
-    return [pod for pod in pods if not _is_of_daemon_set(pod)]
-
-
-def _is_of_daemon_set(pod: Object) -> bool:
-    owners = pod["metadata"].get("ownerReferences") or ()
-    return any(owner["kind"] == "DaemonSet" for owner in owners)
-
-
 async def _evict(client: RestClient, pod: Object) -> None:
     """Ask again while a disruption budget forbids it."""
-    meta = {"name": pod["metadata"]["name"], "namespace": pod["metadata"]["namespace"]}
-    print(f"evicting pod {meta['namespace']}/{meta['name']}", flush=True)
+    print(f"evicting pod {pod['metadata']['namespace']}/{pod['metadata']['name']}", flush=True)
     reported = False
-    while True:
-        try:
-            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta}
-            await client.create(PODS, eviction, subresource="eviction")
-        except ApiError as error:
-            if error.status == 429:
-                if not reported:
-                    reported = True
-                    print(f"waiting: {error} (--force does not wait)", file=sys.stderr)
-                await asyncio.sleep(POLL_S)
-                continue
-            if not error.is_not_found:
-                raise
-        return
+    while rejection := await evict(client, pod):
+        if not reported:
+            reported = True
+            print(f"waiting: {rejection} (--force does not wait)", file=sys.stderr)
+        await asyncio.sleep(POLL_S)

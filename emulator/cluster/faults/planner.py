@@ -53,6 +53,8 @@ if TYPE_CHECKING:
 
 # The only daemon of a router.
 ROUTER_DAEMON: Final = "bird"
+# The workloads that have rollouts.
+ROLLING: Final = ("deployment", "statefulset", "daemonset")
 
 
 def entries_of(status: ClusterStatus) -> list[ComponentStatus]:
@@ -134,7 +136,7 @@ class Planner:
     ) -> Faults:
         """Return the faults for the arguments of a kind's method; raises UsageError.
 
-        For an action, the result only names its two ends.
+        For an action, the result only names its two ends.  For a disruption, it is empty.
         """
         given = dict(kind.defaults) | options
         given = {option: parse_setting(option, value) for option, value in given.items()}
@@ -151,6 +153,25 @@ class Planner:
                 return self.plan_incident(name, given.get("nodes"), given["probability"])
             case "action":
                 return (await self.plan_action(kind, name, far, namespace),)
+            case "disruption":
+                await self.plan_disruption(kind, name, namespace)
+                return ()
+
+    async def plan_disruption(self, kind: FaultKind, name: str, namespace: str) -> Target:
+        """Return the Node object or the pods that a disruption names; raises UsageError."""
+        if kind.machines_only:
+            nodes = {own: host for host, own in self._hosts.items() if host}
+            if (node := nodes.get(self._by_host_name(name.removeprefix("node/")))) is None:
+                raise UsageError(f"{kind}: unknown node {name!r} (available: {available(nodes)})")
+            return Target(MACHINE, node)
+        target = await self._resolver.resolve_pods(name, namespace)
+        if target is None and name not in self.places:
+            unknown = await self._resolver.unknown(name, readings(name, namespace))
+            raise UnknownTargetError(f"{kind}: {unknown}", name)
+        if target is None or (kind.name == "rollout_restart" and target.kind not in ROLLING):
+            wanted = "pods" if kind.name == "delete_pod" else " or ".join(ROLLING)
+            raise UsageError(f"{kind}: expected {wanted}, such as deployment/web, got {name!r}")
+        return target
 
     async def plan_link(
         self,
@@ -316,10 +337,10 @@ class Planner:
             unknown = await resolver.unknown(name, readings(name, namespace), (KUBE_PROXY, DNS))
             raise UnknownTargetError(f"{kind}: {unknown}", name)
         pods = await resolver.pods_of(target)
-        if not pods:
-            raise UnknownTargetError(f"{kind}: {name} has no pods", name)
-        if all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods):
-            raise UnknownTargetError(f"{kind}: {name} has finished; no container runs", name)
+        is_idle = all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods)
+        if is_idle and (one or not await resolver.is_kept_running(target)):
+            state = "has finished; no container runs" if pods else "has no pods"
+            raise UnknownTargetError(f"{kind}: {name} {state}", name)
         if kind.machines_only:
             hosts = {self._by_host_name(pod["spec"].get("nodeName") or "") for pod in pods} - {""}
             raise UsageError(

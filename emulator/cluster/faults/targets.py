@@ -159,11 +159,24 @@ class Resolver:
     async def exists(self, target: Target) -> bool:
         """Return whether the object exists, or the selector matches a pod or a pod template."""
         if target.kind != SELECTOR:
-            return await self._get(target) is not None
+            return await self._get(target) is not None or await self.is_kept_running(target)
         for kind in (POD, *_TEMPLATE_KINDS):
             if any(matches(target, _pod_of(each), _no_selector) for each in await self._list(kind)):
                 return True
         return False
+
+    async def is_kept_running(self, target: Target) -> bool:
+        """Return whether a controller replaces the target's pods if they are missing."""
+        name, _, ordinal = target.name.rpartition("-")
+        if target.kind == POD and ordinal.isdecimal():
+            target = Target("statefulset", name, target.namespace)
+        elif target.kind in ("deployment", "statefulset", "replicaset"):
+            ordinal = ""
+        else:
+            return False
+        spec = (await self._get(target) or {}).get("spec") or {}
+        start = (spec.get("ordinals") or {}).get("start", 0)
+        return int(ordinal or start) in range(start, start + spec.get("replicas", 0))
 
     async def _check(self, target: Target, name: str, port: int) -> None:
         """Reject a target on which a fault would have no effect."""

@@ -30,11 +30,13 @@ class ClusterChaos(ClusterFaults):
         ``targets`` lists pods, workloads, Services, label selectors, machines or programs such as
         ``dns``; the default is your pods and their nodes, and the routers that speak BGP.  A router
         includes its links to other routers.  ``faults`` selects among ``cut``, ``one_way``,
-        ``loss``, ``delay``, ``crash``, ``poweroff``, ``hang``, ``reset`` and ``dns``.
-        ``seed`` determines the faults; the default is the test's seed.
+        ``loss``, ``delay``, ``crash``, ``poweroff``, ``hang``, ``reset`` and ``dns``, which are
+        the default, and ``delete_pod``, ``rollout_restart`` and ``drain``, which replace the pods
+        of workloads.  ``seed`` determines the faults; the default is the test's seed.
 
         The block receives a ``Chaos``, which records the schedule.  When it has exited, all faults
-        are healed, the routers have their sessions and routes, and the stopped pods serve again.
+        are healed, the routers have their sessions and routes, rollouts are complete, and the
+        stopped or replaced pods serve again.
 
         Raises ``UsageError`` for an unknown target or fault, or inside another ``chaos`` block, and
         ``TimeoutError`` if a pod or a BGP session does not recover.

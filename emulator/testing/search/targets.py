@@ -10,13 +10,15 @@ from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.cluster.faults.checks import SERVERS, is_program
+from podwire.emulator.cluster.faults.disruptions import has_ended, workload_of
+from podwire.emulator.cluster.faults.planner import ROLLING
 from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment
-from podwire.emulator.testing.search.core.generator import NEED_MACHINES, Targets
+from podwire.emulator.testing.search.core.generator import DISRUPTIONS, NEED_MACHINES, Targets
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -32,20 +34,20 @@ def key_of(obj: Object) -> tuple[str, str]:
 
 def is_live(pod: Object) -> bool:
     """Return whether a pod has a node, and has neither ended nor been deleted."""
-    has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
-    is_leaving = has_ended or "deletionTimestamp" in pod["metadata"]
+    is_leaving = has_ended(pod) or "deletionTimestamp" in pod["metadata"]
     return bool(pod["spec"].get("nodeName")) and not is_leaving
+
+
+def is_replaced(pod: Object) -> bool:
+    """Return whether a workload keeps another pod running if this one is deleted."""
+    return (workload := workload_of(pod)) is not None and workload.kind != "job"
 
 
 def stable_name(pod: Object, machines: Collection[str]) -> str:
     """Return the pod's name for a fault, or its workload's if the pod's has a random suffix."""
     namespace, name = key_of(pod)
-    for owner in pod["metadata"].get("ownerReferences") or ():
-        suffix = f"-{pod['metadata'].get('labels', {}).get('pod-template-hash')}"
-        if owner["kind"] == "ReplicaSet" and owner["name"].endswith(suffix):
-            name = f"deployment/{owner['name'].removesuffix(suffix)}"
-        elif owner["kind"] in ("ReplicaSet", "DaemonSet", "Job"):
-            name = f"{owner['kind'].lower()}/{owner['name']}"
+    if (workload := workload_of(pod)) and workload.kind != "statefulset":
+        name = f"{workload.kind}/{workload.name}"
     if namespace != "default":
         return f"{namespace}/{name}"
     return f"pod/{name}" if name in (*machines, *SERVERS) or is_program(name) else name
@@ -98,6 +100,14 @@ async def find_targets(
         for node in (cluster.nodes if "/" not in program else (*cluster.nodes, *cluster.routers))
         if "/" not in program or program.startswith(f"{node}/")
     }
+    drained = [node for node in nodes if node in cluster.nodes] if names else []
+    if not drained and len(cluster.nodes) > 1:
+        drained = [node_of(pod) for pod in pods if is_replaced(pod) and key_of(pod) not in clients]
+    disruptions = _disruptions(kinds or (), pods, everything, clients, drained, name_of)
+    if disruptions or any(step.fault in DISRUPTIONS for step in cluster._chaos.replay or ()):
+        # A replacement can run on any node.
+        moving = [name_of(pod) for pod in everything if is_replaced(pod)]
+        pairs |= {*itertools.product(moving, cluster.nodes)}
     targets = Targets(
         pods=tuple(sorted(linked)),
         nodes=tuple(nodes),
@@ -108,9 +118,37 @@ async def find_targets(
         has_dns=cluster.has_dns and (names is None or DNS in names or "dns" in (kinds or ())),
         hosts=frozenset(pairs),
         uplinks=_uplinks(status, routers),
+        disruptions=disruptions,
     )
     safe = [node for node in cluster.nodes if node not in machines]
     return targets, min(safe, key=lambda node: load[node], default="")
+
+
+def _disruptions(
+    kinds: Collection[str],
+    pods: Sequence[Object],
+    everything: Sequence[Object],
+    clients: Collection[tuple[str, str]],
+    drained: Collection[str],
+    name_of: Callable[[Object], str],
+) -> tuple[tuple[str, str], ...]:
+    """Return the names that each disruption among ``kinds`` can take; raises UsageError."""
+    chosen = {*map(key_of, pods)} - {*clients}
+    # A name must not include a client of the test, or a pod that is no target.
+    others = [pod for pod in everything if key_of(pod) not in chosen]
+    workloads = {*map(workload_of, pods)} - {*map(workload_of, others)}
+    found = {
+        "delete_pod": {*map(name_of, filter(is_replaced, pods))} - {*map(name_of, others)},
+        "rollout_restart": {each.argument for each in workloads if each and each.kind in ROLLING},
+        "drain": {*drained},
+    }
+    for kind in kinds:
+        if kind in found and not found[kind]:
+            raise UsageError(
+                f"chaos: the fault {kind!r} needs a target whose pods are replaced, such as a "
+                f"Deployment without sessions{', and two nodes' if kind == 'drain' else ''}"
+            )
+    return tuple((kind, name) for kind in kinds for name in sorted(found.get(kind, ())))
 
 
 def _uplinks(status: ClusterStatus, routers: Collection[str]) -> tuple[tuple[str, str], ...]:

@@ -10,7 +10,7 @@ import yaml
 
 from podwire.agents.controllers.namespace.loop import RECHECK_S
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
 from podwire.emulator.learn import catalog, verification
 from podwire.emulator.learn.exercise import describe
@@ -56,7 +56,7 @@ async def names(exercise: Exercise) -> set[str]:
 def test_every_kind_of_fault_can_be_injected_and_healed() -> None:
     async def scenario(exercise: Exercise) -> None:
         await perform(exercise, REPAIR)
-        for name, kind in KINDS.items():
+        for name, kind in SUBCOMMANDS.items():
             await perform(exercise, FAULTS[name])
             active = (await exercise._machines.injector(exercise._api)).faults()
             assert len(active) == kind.lasts, name

@@ -30,7 +30,9 @@ TARGETS = Targets(
 
 
 def drawn(seed: int, until_s: float, length_s: float | None = None) -> tuple[Step, ...]:
-    steps = draw_steps(random.Random(seed).random, TARGETS, [*WEIGHTS], length_s)
+    steps = draw_steps(
+        random.Random(seed).random, TARGETS, [*filter(TARGETS.allows, WEIGHTS)], length_s
+    )
     return tuple(itertools.takewhile(lambda step: step.at_us < until_s * SECOND, steps))
 
 
@@ -77,10 +79,27 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
         Step(0, 10 * MS, "impair", ("a", "b"), (("loss", 30),)),
         Step(0, 10 * MS, "cut", ("a", "b"), (("one_way", True),)),
         Step(0, 10 * MS, "poweroff", ("node-0",)),
+        Step(0, 0, "rollout_restart", ("deployment/web",)),
     ],
 )
 def test_shrinking_introduces_no_kind_of_fault_that_the_test_may_exclude(step: Step) -> None:
     assert shrink((step,), lambda each: next(filter(None, each), None), minimize) == (step,)
+
+
+def test_shrinking_simplifies_disruptions() -> None:
+    def first_failing(candidates: Iterable[tuple[Step, ...]]) -> tuple[Step, ...] | None:
+        needed = {"deployment/web", "node-0"}
+        return next((each for each in candidates if needed <= {s.places[0] for s in each}), None)
+
+    steps = (
+        Step(1234 * MS, 0, "rollout_restart", ("deployment/web",)),
+        Step(1500 * MS, 0, "delete_pod", ("db-0",)),
+        Step(2345 * MS, 17 * SECOND, "drain", ("node-0",)),
+    )
+    assert shrink(steps, first_failing, minimize, [("a", "node-0")]) == (
+        Step(0, 0, "delete_pod", ("deployment/web",)),
+        Step(0, 10 * MS, "drain", ("node-0",)),
+    )
 
 
 def test_a_snapshot_restores_files_and_their_descriptors(tmp_path: Path) -> None:

@@ -69,6 +69,25 @@ def test_a_file_with_one_block_is_a_schedule(steps: tuple[Step, ...]) -> None:
     assert read_timetable(text) == read_timetable(schedule_text(steps))
 
 
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "for: 1s, cut: [a, b], loss: 20",
+        "cut: a, loss: 20%, one_way: true",
+        "slow: a, delay: 1s",
+        "incident: dns-race, nodes: node-0",
+        "delete_pod: a, namespace: shop",
+        "rollout_restart: deployment/a",
+        "for: 2s, drain: node-0",
+    ],
+)
+def test_a_written_fault_means_the_same_as_in_a_schedule(tmp_path: Path, fault: str) -> None:
+    text = f"- {{at: 1s, {fault}}}\n"
+    (file := tmp_path / "replay.yaml").write_text(text)
+    (step,) = read_replay(str(file)).steps
+    assert read_timetable([step.entry()]) == read_timetable(text)
+
+
 def test_a_file_with_several_blocks_is_no_schedule() -> None:
     with pytest.raises(UsageError, match="--podwire-replay"):
         read_timetable(Replay(STEPS, "test_a.py::test_b", 7).text())

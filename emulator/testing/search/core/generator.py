@@ -10,7 +10,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.fault_kinds import KINDS, names_of
 from podwire.emulator.testing.search.core.steps import SECOND, Step
 
 if TYPE_CHECKING:
@@ -24,8 +24,12 @@ T = TypeVar("T")
 _DRAWS: Final = {draw.name: (kind, draw) for kind in KINDS.values() for draw in kind.draws}
 # The names that ``faults=`` takes, with their weights.  "dns" stops cluster DNS.
 WEIGHTS: Final = {**{name: draw.weight for name, (_, draw) in _DRAWS.items()}, "dns": 1}
-# Those of them that apply only to whole machines.
-NEED_MACHINES: Final = frozenset(name for name, (kind, _) in _DRAWS.items() if kind.machines_only)
+# Those of them that have targets only if ``faults=`` names them.
+DISRUPTIONS: Final = tuple(names_of("disruption"))
+# Those of them that can stop only whole machines.
+NEED_MACHINES: Final = frozenset(
+    name for name, (kind, _) in _DRAWS.items() if kind.machines_only and kind.stops
+)
 # The kinds that can stop a pod or a program.
 PROGRAM_STOPS: Final = [
     name for name, kind in KINDS.items() if kind.stops and not kind.machines_only
@@ -53,18 +57,26 @@ class Targets(NamedTuple):
     hosts: frozenset[tuple[str, str]] = frozenset()
     # Pairs of neighboring routers.
     uplinks: tuple[tuple[str, str], ...] = ()
+    # Pairs of one of DISRUPTIONS and a name that it can take.
+    disruptions: tuple[tuple[str, str], ...] = ()
 
     def allows(self, name: str) -> bool:
         """Return whether a fault of ``faults=`` has a target."""
         if name == "dns":
             return self.has_dns
         kind, _ = _DRAWS[name]
+        if kind.shape == "disruption":
+            return name in dict(self.disruptions)
         if kind.shape == "process":
             return bool(self.machines or (self.programs and not kind.machines_only))
         return bool(self.pods or ((self.nodes or self.uplinks) and kind.shape == "link"))
 
     def conflict(self, one: Step, other: Step) -> bool:
-        """Return whether two faults would stop the same program."""
+        """Return whether two faults would stop the same program, or cannot overlap otherwise."""
+        if one.fault in DISRUPTIONS or other.fault in DISRUPTIONS:
+            # They need the API server, and evicted pods need a node that is not drained.
+            stops_api = not (one.names | other.names).isdisjoint(("controlplane", "etcd"))
+            return stops_api or one.fault == other.fault == "drain"
         if not (one.kind.stops and other.kind.stops):
             return False
         a, b = one.places[0], other.places[0]
@@ -138,6 +150,8 @@ def _fault(
         places = _sides(uniform, targets)
     elif kind.shape == "action":
         places = (_pick(uniform, targets.pods),)
+    elif kind.shape == "disruption":
+        places = (_pick(uniform, [place for each, place in targets.disruptions if each == name]),)
     else:
         is_machine = kind.machines_only or not targets.programs or uniform() < 0.2
         names = targets.machines if is_machine and targets.machines else targets.programs

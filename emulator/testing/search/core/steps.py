@@ -49,7 +49,7 @@ class Step(NamedTuple):
         fields: dict[str, Any] = {"at": duration_text(self.at_us)}
         if self.for_us:
             fields["for"] = duration_text(self.for_us)
-        fields[self.fault] = self.places[0] if self.kind.stops else [*self.places]
+        fields[self.fault] = [*self.places] if self.kind.has_sides else self.places[0]
         return fields | dict(self.options)
 
 

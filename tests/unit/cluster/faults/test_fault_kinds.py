@@ -11,7 +11,7 @@ import random
 import pytest
 
 from podwire import Address, Cluster, Interface, Machine, Segment, SyncCluster, Topology
-from podwire.emulator.base.fault_kinds import KINDS, FaultKind, names_of
+from podwire.emulator.base.fault_kinds import KINDS, SUBCOMMANDS, FaultKind, names_of
 from podwire.emulator.cli.main import main
 from podwire.emulator.cli.suggestions import closest
 from podwire.emulator.cluster.faults.actions import ACTIONS
@@ -22,7 +22,7 @@ from podwire.emulator.learn.text import in_cluster
 from podwire.emulator.map.core.actions import machine_actions
 from podwire.emulator.net.fault_settings import parse_setting
 from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.generator import Targets, draw_steps, read_kinds
+from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps, read_kinds
 from podwire.emulator.testing.search.replay_file import schedule_text
 from podwire.emulator.ui.commands import action_arguments
 
@@ -36,6 +36,7 @@ TARGETS = Targets(
     has_dns=True,
 )
 each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=str)
+each_subcommand = pytest.mark.parametrize("kind", SUBCOMMANDS.values(), ids=str)
 
 
 def help_of(capsys: pytest.CaptureFixture[str], *words: str) -> str:
@@ -44,7 +45,7 @@ def help_of(capsys: pytest.CaptureFixture[str], *words: str) -> str:
     return " ".join(capsys.readouterr().out.split())
 
 
-@each_kind
+@each_subcommand
 def test_the_subcommand_has_every_option(
     kind: FaultKind, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -60,6 +61,7 @@ def test_the_subcommand_has_every_option(
 @each_kind
 def test_the_method_has_every_option_and_its_default(kind: FaultKind) -> None:
     assert hasattr(SyncCluster, kind.name)
+    assert f"``{kind}``" in inspect.getdoc(Cluster.schedule)
     parameters = inspect.signature(getattr(Cluster, kind.name)).parameters
     # A schedule turns a cut with a loss into an impairment.
     options = {*kind.options} - ({"loss"} if kind.name == "cut" else set())
@@ -69,7 +71,7 @@ def test_the_method_has_every_option_and_its_default(kind: FaultKind) -> None:
             assert parse_setting(name, parameters[name].default) == parse_setting(name, value)
 
 
-@each_kind
+@each_subcommand
 async def test_a_scheduled_entry_is_planned(kind: FaultKind) -> None:
     name = "dns-race" if kind.shape == "incident" else "node-0"
     needed = {"loss": 1} if kind.name == "impair" else {}
@@ -79,7 +81,6 @@ async def test_a_scheduled_entry_is_planned(kind: FaultKind) -> None:
     injector = Injector(status, MemoryStore(InProcess()), None, None)
     faults = await injector.plan(entry.kind, *entry.places, **entry.options)
     assert str(faults[0]).startswith("node-0 ")
-    assert f"``{kind}``" in inspect.getdoc(Cluster.schedule)
 
 
 def test_every_action_is_implemented() -> None:
@@ -91,6 +92,7 @@ def test_every_action_is_implemented() -> None:
 def test_the_search_draws_valid_entries(kind: FaultKind) -> None:
     assert kind.simpler in ("", *KINDS)
     targets = TARGETS._replace(groups=())  # a workload would have another name
+    targets = targets._replace(disruptions=((kind.name, "a"),))
     for draw in kind.draws:
         assert f"``{draw.name}``" in inspect.getdoc(Cluster.chaos)
         steps = draw_steps(random.Random(0).random, targets, read_kinds([draw.name]), None)
@@ -103,6 +105,7 @@ def test_the_search_draws_valid_entries(kind: FaultKind) -> None:
 )
 def test_seeds_draw_the_schedules_of_earlier_releases(length_s: float | None, digest: str) -> None:
     names = ("cut", "one_way", "loss", "delay", "crash", "poweroff", "hang", "reset", "dns")
+    assert read_kinds(names) == (*filter(TARGETS.allows, WEIGHTS),), "the default kinds"
     steps = draw_steps(random.Random(1).random, TARGETS, read_kinds(names), length_s)
     text = schedule_text([*itertools.islice(steps, 300)])
     assert hashlib.sha256(text.encode()).hexdigest()[:16] == digest
