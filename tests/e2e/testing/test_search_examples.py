@@ -17,7 +17,7 @@ pytestmark = pytest.mark.e2e
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("name", ["leases", "payments", "storefront"])
+@pytest.mark.parametrize("name", ["checkout", "leases", "payments", "storefront"])
 def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     folder = ROOT / "examples/testing/search"
     files = {each: (folder / each).read_text() for each in (f"{name}.py", f"test_{name}.py")}
