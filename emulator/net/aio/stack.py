@@ -20,6 +20,7 @@ from podwire.emulator.net.addr import V6, address_or_none, format_ip
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, of_family, start_tls
 from podwire.emulator.net.aio.stack_listener import StackServer as StackServer
 from podwire.emulator.net.aio.stack_transport import (
+    DelayedPumps,
     Pumps,
     StackDatagramTransport,
     StackTransport,
@@ -147,7 +148,8 @@ class StackNetwork(AsyncioNetwork):
         self._table = ns.sockets
         self.credentials = ROOT_CREDENTIALS
         self._loop = loop or asyncio.get_running_loop()
-        self._pumps = Pumps(self._loop, self._table)
+        pumps = DelayedPumps if hasattr(self._loop, "jitter") else Pumps
+        self._pumps = pumps(self._loop, self._table)
         self.hosts = {"localhost": ["127.0.0.1", "::1"], **(hosts or {})}
         self.resolver = resolver
         # The first sequence number of its connections, by which a trace recognizes its own.

@@ -130,6 +130,19 @@ class Pumps:
                 usage.call(_pump_each, transports)
 
 
+class DelayedPumps(Pumps):
+    """In virtual time, the seed decides which connection a program serves first."""
+
+    __slots__ = ()
+
+    def add(self, transport: StackTransport) -> None:
+        loop: Any = self.loop
+        if delay_s := loop.jitter.socket_s():
+            loop.call_later(delay_s, super().add, transport, context=self._context.copy())
+        else:
+            super().add(transport)
+
+
 def _pump_each(transports: Iterable[StackTransport]) -> None:
     for transport in transports:
         transport.pump()

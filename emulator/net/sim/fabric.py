@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable
 
+    from podwire.emulator.net.sim.loop import SimLoop
     from podwire.emulator.net.sim.trace import EventTrace
 
 # Linux sends SYNs at 0, 1, 3, 7, 15, 31, 63 s and gives up after 127 s (tcp_syn_retries 6).
@@ -72,9 +73,7 @@ class Sent:
 class Fabric:
     """Hosts, the quality of each link, partitions."""
 
-    def __init__(
-        self, loop: asyncio.AbstractEventLoop, rng: random.Random, trace: EventTrace
-    ) -> None:
+    def __init__(self, loop: SimLoop, rng: random.Random, trace: EventTrace) -> None:
         self.loop = loop
         self.rng = rng
         self.trace = trace
@@ -162,7 +161,14 @@ class Fabric:
     def latency_s(self, source: SimHost, destination: SimHost) -> float:
         """Return the one-way latency of a stream."""
         added_s = sum(each.delay_s for each in self._impairments(source, destination))
-        return self.quality(source, destination).latency_s + added_s
+        return (
+            self.quality(source, destination).latency_s
+            + added_s
+            + self._jitter_s(source, destination)
+        )
+
+    def _jitter_s(self, source: SimHost, destination: SimHost) -> float:
+        return self.loop.jitter.link_s(source.name, destination.name, self.loop.time())
 
     def is_reachable(self, source: SimHost, destination: SimHost) -> bool:
         """Return whether a packet that is sent now can arrive."""
@@ -365,9 +371,10 @@ class Fabric:
         arriving = traverse([ImpairedLink(each, self.rng) for each in path], b"", 0.0, size)
         copies = [] if isinstance(arriving, Drop) else arriving
         self.trace.record(kind, source.name, there.name, size, len(copies))
+        jitter_s = self._jitter_s(source, there)
         for delay_s, _ in copies:
             self.loop.call_later(
-                delay_s, self._arrive, there, deliver, context=there.context.copy()
+                delay_s + jitter_s, self._arrive, there, deliver, context=there.context.copy()
             )
 
     @staticmethod

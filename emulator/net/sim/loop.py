@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.aio.asyncio_network import start_tls
 from podwire.emulator.net.sim.host import current_host
+from podwire.emulator.net.sim.jitter import Jitter
 from podwire.emulator.net.sim.server import SimServer
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class _VirtualSelector(selectors.BaseSelector):
 
     def __init__(self) -> None:
         self.now = 0.0
+        self.jitter = Jitter()
         self.on_stall: Callable[[], NoReturn] | None = None
         self.before_waiting: Callable[[float | None], float | None] | None = None
         self._keys: dict[int, selectors.SelectorKey] = {}
@@ -78,8 +80,7 @@ class _VirtualSelector(selectors.BaseSelector):
         if timeout is None:
             assert self.on_stall is not None
             self.on_stall()
-        if timeout > 0:
-            self.now += timeout
+        self.now += max(timeout, 0) + self.jitter.loop_s(timeout)
         return []
 
 
@@ -113,6 +114,7 @@ class SimLoop(asyncio.SelectorEventLoop):
         self._virtual = _VirtualSelector()
         super().__init__(self._virtual)
         self._virtual.on_stall = self._stall
+        self.jitter = self._virtual.jitter
         self._tasks_made = 0
         self._next_deadline: dict[float, float] = {}
         self._max_deadlines = MANY_DEADLINES
