@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     )
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.instances.instance import current_pod
+    from podwire.emulator.testing.labels import sometimes
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
@@ -133,6 +134,7 @@ __all__ = [
     "WsgiApp",
     "current_pod",
     "run",
+    "sometimes",
 ]
 
 _SOURCES = {
@@ -154,6 +156,7 @@ _SOURCES = {
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
     "emulator.testing.cluster": "Cluster",
+    "emulator.testing.labels": "sometimes",
     "emulator.testing.objects": "Manifest",
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",

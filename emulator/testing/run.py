@@ -37,4 +37,5 @@ def run(
         return await main()
 
     with Simulation(seed) as simulation:
+        simulation.decide_ties()
         return simulation.run(call())

@@ -79,6 +79,11 @@ def callbacks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable)
     return [*held.values(), *(each for each in waiting if each._context.get(variable) is owner)]
 
 
+def ready_contexts(loop: Any) -> list[contextvars.Context]:
+    """Return the contexts of the callbacks that the loop will run next."""
+    return [each._context for each in loop._ready]
+
+
 def tasks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> list[Any]:
     """Return the unfinished tasks of ``owner``; in virtual time, in the order of their creation."""
     if sys.version_info >= (3, 12):

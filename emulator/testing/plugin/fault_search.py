@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import importlib.util
+import importlib
 import os
 import shutil
-import tempfile
-import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -16,20 +14,18 @@ import pytest
 
 from podwire.emulator.testing.backends.leftovers import create_directory
 from podwire.emulator.testing.instances.errors import failure_of, warn
+from podwire.emulator.testing.plugin.attempt import Attempt
 from podwire.emulator.testing.plugin.replay import plan_for, replay_of
 from podwire.emulator.testing.search.explorer import explore
 from podwire.emulator.testing.search.plan import ChaosPlan
-from podwire.emulator.testing.search.runs import Outcome
+from podwire.emulator.testing.search.runs import Outcome, Run
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+from podwire.emulator.testing.search.tally import Tally
 from podwire.emulator.testing.search.workers import Died, Workers
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.testing.plugin.virtual import VirtualTest
     from podwire.emulator.testing.search.explorer import Result
-    from podwire.emulator.testing.search.runs import Run
-    from podwire.emulator.testing.simulation.simulation import Simulation
 
 MAX_WORKERS: Final = 32
 # What most runs would import.  Workers inherit these modules, and their runs do too.
@@ -47,14 +43,6 @@ NO_REPLAY: Final = (
 )
 
 
-def run_once(test: VirtualTest, simulation: Simulation, run: Run, *, describe: bool) -> None:
-    """Run the test with a seed and its faults; raises what the test raises."""
-    __tracebackhide__ = True
-    test.follow(ChaosPlan(run.seed, run.steps, run.lengths_s))
-    test.limit_s = run.limit_s
-    test.run(simulation, run.seed, describe=describe)
-
-
 def run_or_search(test: VirtualTest) -> None:
     """Replay the file that the command line names, search, or run the test once."""
     __tracebackhide__ = True
@@ -69,14 +57,12 @@ def run_or_search(test: VirtualTest) -> None:
     plan = plan_for(config, test.settings)
     test.follow(plan)
     with test.start() as simulation:
-        test.run(simulation, plan.seed)
+        test.run(simulation)
 
 
 def _search(test: VirtualTest, count: int) -> None:
-    """Search with ``count`` seeds; raises the simplest failure."""
+    """Search in ``count`` runs; raises the simplest failure."""
     __tracebackhide__ = True
-    if importlib.util.find_spec("hypothesis") is None:
-        raise pytest.UsageError("explore needs Hypothesis: pip install 'podwire[explore]'")
     result = _explore(test, count)
     test.summary, run, outcome = result.summary, result.run, result.outcome
     if not getattr(outcome, "is_skipped", False):
@@ -88,12 +74,15 @@ def _search(test: VirtualTest, count: int) -> None:
     if isinstance(outcome, Died):
         test.summary = ""
         pytest.fail(f"{result.summary[:-1]}: {outcome.reason}", pytrace=False)
-    test.follow(ChaosPlan(run.seed, injected=[*(run.steps or ())]))
+    test.follow(plan := ChaosPlan())
+    run.apply_to(plan)
     test.limit_s = run.limit_s
-    if result.replays:
+    if not result.replays:
+        plan.injected += run.choice.steps or ()
+    else:
         try:
             with test.start() as simulation:
-                run_once(test, simulation, run, describe=True)
+                test.run(simulation)
         except BaseException as error:
             if outcome.failure and failure_of(error) != outcome.failure:
                 test.summary += f"\n{NO_REPLAY} The search saw:\n{outcome.traceback}"
@@ -104,16 +93,18 @@ def _search(test: VirtualTest, count: int) -> None:
 def _explore(test: VirtualTest, count: int) -> Result:
     # There is one tmp_path, so runs that use it take turns.
     own_files = test.item.funcargs.get("tmp_path")
-    snapshots = [DirectorySnapshot(own_files)] if isinstance(own_files, os.PathLike) else []  # type: ignore[arg-type]
+    roots = [Path(own_files)] if isinstance(own_files, os.PathLike) else []
+    snapshots = [*map(DirectorySnapshot, roots)]
     for name in PRELOADED:
         importlib.import_module(name)
     folder = create_directory()
     parallel = 1 if snapshots else _worker_count(test.item.config)
-    workers = Workers(parallel, folder, lambda: _prepare(test, snapshots))
+    workers = Workers[Run, Outcome](parallel, folder, lambda fork: Attempt(test, roots, fork).run())
     try:
         limit_s = test.settings.options.get("time_limit")
         progress = functools.partial(_show_progress, test.item.config)
-        return explore(workers, test.settings.seed, count, limit_s, _minimize, progress)
+        tally = Tally(test.item.module.__file__, test.item.originalname)
+        return explore(workers, test.settings.seed, count, limit_s, tally, progress)
     finally:
         workers.close()
         shutil.rmtree(folder, ignore_errors=True)
@@ -130,39 +121,6 @@ def _show_progress(config: pytest.Config, text: str) -> None:
             terminal.write(f"\n{text}\n", flush=True)
 
 
-def _minimize(last: int, accepts: Callable[[int], bool]) -> int:
-    from podwire.emulator.testing.search.minimizer import minimize
-
-    return minimize(last, accepts)
-
-
 def _worker_count(config: pytest.Config) -> int:
     sharing = int(getattr(config, "workerinput", {}).get("workercount", 1))
     return max(1, min(MAX_WORKERS, len(os.sched_getaffinity(0)) // sharing))
-
-
-def _prepare(test: VirtualTest, others: list[DirectorySnapshot]) -> Callable[[Run], Outcome]:
-    """In a worker: start the cluster, which lives until the worker is killed."""
-    stack = contextlib.ExitStack()
-    simulation = stack.enter_context(test.start())
-    snapshots = [DirectorySnapshot(Path(tempfile.gettempdir())), *others]
-    for snapshot in snapshots:
-        snapshot.release()
-
-    def attempt(run: Run, _alive: object = stack) -> Outcome:
-        for snapshot in snapshots:
-            snapshot.restore()
-        failure, text, is_skipped, began_at = "", "", False, simulation.loop.time()
-        try:
-            run_once(test, simulation, run, describe=False)
-        except pytest.skip.Exception:
-            is_skipped = True
-        except BaseException as error:
-            failure, text = failure_of(error), "".join(traceback.format_exception(error))
-        plan = test.plan
-        virtual_s = simulation.loop.time() - began_at
-        recorded = ((*plan.injected,), (*plan.measured_s,), virtual_s, (*sorted(plan.hosts),))
-        errors = tuple((each.place, each.text) for each in test.errors)
-        return Outcome(failure, is_skipped, text, *recorded, errors)
-
-    return attempt

@@ -15,6 +15,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.replay_file import Replay, read_replay, schedule_text
+from podwire.emulator.testing.simulation.simulation import default_jitter_us
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.cluster import Cluster
@@ -52,9 +53,13 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def plan_for(config: pytest.Config, settings: Settings) -> ChaosPlan:
     """Return the plan of a test that runs once."""
-    if (replay := replay_of(config)) is None:
-        return ChaosPlan(settings.seed)
-    return ChaosPlan(settings.seed if replay.seed is None else replay.seed, replay.steps)
+    replay = replay_of(config)
+    if replay is None or replay.seed is None:
+        steps = None if replay is None else replay.steps
+        return ChaosPlan(settings.seed, steps, jitter_us=default_jitter_us(settings.seed))
+    return ChaosPlan(
+        replay.seed, replay.steps, jitter_us=replay.jitter_us, setup_seed=replay.setup_seed
+    )
 
 
 def check_used(config: pytest.Config, cluster: Cluster | None) -> None:
@@ -99,7 +104,8 @@ def _section(
     path = item.config.getoption(OPTION)
     if path is None:
         cluster_seed = None if cluster_seed == plan.seed else cluster_seed
-        path = _save(item, Replay(steps, item.nodeid, plan.seed, cluster_seed, limit_s).text())
+        run = (plan.seed, cluster_seed, limit_s, plan.setup_seed, plan.jitter_us)
+        path = _save(item, Replay(steps, item.nodeid, *run).text())
     # pytest 6 has no ``path``.
     module = getattr(item, "path", None) or item.fspath
     file = os.path.relpath(module, item.config.invocation_params.dir)

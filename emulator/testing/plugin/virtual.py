@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.testing.instances.errors import COLLECTORS, ServedError
 from podwire.emulator.testing.plugin.fault_search import run_or_search
 from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
@@ -20,7 +21,7 @@ from podwire.emulator.testing.search.runs import ending_within
 from podwire.emulator.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping
+    from collections.abc import Callable, Generator, Mapping
 
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.plugin.marker import Settings
@@ -43,6 +44,11 @@ class VirtualTest:
         self.limit_s: int | None = settings.options.get("time_limit")
         self.summary = ""
         self.plan = ChaosPlan()
+        # The workers of a search set these two.
+        self.before_test: Callable[[], None] = lambda: None
+        self.before_first_block: Callable[[], None] = lambda: None
+        # Changes ``limit_s`` for the run that is in progress.
+        self.replace_limit: Callable[[int], None] = lambda _: None
         # Those of served code in the last run.
         self.errors: list[ServedError] = []
         # Saved now, because other plugins replace it with a wrapper for their event loop.
@@ -84,6 +90,7 @@ class VirtualTest:
         @functools.wraps(self._function, assigned=("__name__", "__qualname__", "__module__"))
         def example(*args: Any, **arguments: Any) -> None:
             with self.start() as simulation:
+                simulation.decide_ties()
                 simulation.run(self._main(args, arguments))
 
         self._test.hypothesis.inner_test = example
@@ -107,15 +114,26 @@ class VirtualTest:
             finally:
                 simulation.run(self.cluster.__aexit__(None, None, None))
 
-    def run(
-        self, simulation: Simulation, seed: int | None = None, *, describe: bool = True
-    ) -> None:
+    def run(self, simulation: Simulation, *, describe: bool = True) -> None:
         """Step 2: reseed, set up the fixtures, run the test and tear the fixtures down.
 
         Raises what the test raises; with ``describe``, ``sections`` then describes the cluster.
         """
         __tracebackhide__ = True
-        simulation.reseed(self.settings.seed if seed is None else seed)
+        plan = self.plan
+
+        def begin_first_block() -> None:
+            self.before_first_block()
+            # Another series of numbers than before the block, even if the seeds are equal.
+            seed = seeded_rng(plan.seed or 0, "block").getrandbits(31)
+            simulation.reseed(seed, plan.jitter_us)
+
+        if plan.setup_seed is None:
+            simulation.reseed(plan.seed or 0, plan.jitter_us)
+        else:
+            simulation.reseed(plan.setup_seed)
+            plan.before_first_block = begin_first_block
+        self.before_test()
         simulation.run(self._main((), self._arguments(), describe))
 
     def _arguments(self) -> dict[str, Any]:
@@ -131,7 +149,10 @@ class VirtualTest:
         async with reporter.observing():
             COLLECTORS.append(self.errors)
             try:
-                async with ending_within(self.limit_s), contextlib.AsyncExitStack() as stack:
+                async with (
+                    ending_within(self.limit_s) as self.replace_limit,
+                    contextlib.AsyncExitStack() as stack,
+                ):
                     try:
                         await self.fixtures.set_up(stack)
                         await self._function(*args, **self.fixtures.resolve(arguments))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import itertools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.rng import seeded_rng
-from podwire.emulator.base.single_error import single_error
 from podwire.emulator.testing.schedule import inject, read_timetable, wait_for
 from podwire.emulator.testing.search.core.generator import (
     NEED_MACHINES,
@@ -20,10 +20,11 @@ from podwire.emulator.testing.search.core.generator import (
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
+from podwire.emulator.testing.search.sites import watching
 from podwire.emulator.testing.search.targets import find_targets
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable, Sequence
+    from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 
     from podwire.emulator.testing.cluster_faults import ClusterFaults
     from podwire.emulator.testing.search.core.generator import Targets
@@ -67,19 +68,24 @@ async def chaos(
         for kind in wanted or ():
             if not targets.allows(kind):
                 raise UsageError(f"chaos: the fault {kind!r} {_NEEDS.get(kind, _NEEDS[''])}")
+        recovery = Recovery(cluster)
+        await recovery.begin()
+        if plan.before_first_block is not None and not plan.measured_s:
+            plan.before_first_block()
         default = getattr(getattr(loop, "world", None), "seed", 0)
         chosen = next(each for each in (seed, plan.seed, default) if each is not None)
         record = Chaos(chosen if plan.lengths_s is None else plan.seed or 0)
         kinds = wanted or [*filter(targets.allows, WEIGHTS)]
         steps = _steps(plan, f"{record.seed}/{chosen}", targets, kinds)
-        recovery = Recovery(cluster)
-        await recovery.begin()
+        injection = _Injection(cluster, targets, record, recovery)
+        sites = watching(plan, targets, kinds, _last_us(plan), injection.add)
         plan.measured_s.append(0)
         began_at = loop.time()
         try:
-            async with _Injection(cluster, targets, record, recovery).running(steps):
+            async with injection.running(steps):
                 try:
-                    yield record
+                    with sites:
+                        yield record
                 finally:
                     plan.measured_s[-1] = loop.time() - began_at
         except Exception:
@@ -105,8 +111,7 @@ def _steps(plan: ChaosPlan, seed: str, targets: Targets, kinds: Sequence[str]) -
     block = len(plan.measured_s)
     if plan.replay is not None:
         return in_order(step for step in plan.replay if step.block == block)
-    lengths_s = plan.lengths_s or ()
-    length_s = lengths_s[block] if block < len(lengths_s) else None
+    length_s = plan.length_s(block)
     uniform = seeded_rng(0, "chaos", seed, str(block)).random
     steps: Iterable[Step] = itertools.islice(
         (step._replace(block=block) for step in draw_steps(uniform, targets, kinds, length_s)),
@@ -114,12 +119,20 @@ def _steps(plan: ChaosPlan, seed: str, targets: Targets, kinds: Sequence[str]) -
     )
     if plan.lengths_s is None:
         return steps
-    last_us = ((length_s or 0) * SEARCH_FACTOR + SEARCH_MARGIN_S) * SECOND
+    last_us = _last_us(plan)
     return itertools.takewhile(lambda step: step.at_us <= last_us, steps)
 
 
+def _last_us(plan: ChaosPlan) -> float:
+    """Return until when the faults of a search begin in the next block."""
+    return ((plan.length_s(len(plan.measured_s)) or 0) * SEARCH_FACTOR + SEARCH_MARGIN_S) * SECOND
+
+
 class _Injection:
-    """Keeps a schedule as ``Cluster.schedule`` does, but reads each entry only when it is due."""
+    """Keeps a schedule as ``Cluster.schedule`` does, but reads each entry only when it is due.
+
+    Adding a step only sets a timer, so a run is the same as its replay, which knows all steps.
+    """
 
     def __init__(
         self, cluster: ClusterFaults, targets: Targets, record: Chaos, recovery: Recovery
@@ -130,32 +143,57 @@ class _Injection:
         self._recovery = recovery
         self._over = asyncio.Event()
         self._errors: list[Exception] = []
+        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._began_at = self._loop.time()
+        # The steps that were added, the next of those that were given, and the rest of these.
+        self._waiting: list[Step] = []
+        self._next: Step | None = None
+        self._given: Iterator[Step] = iter(())
+        self._timer: asyncio.TimerHandle | None = None
+        self._active: dict[asyncio.Task[None], Step] = {}
 
     @contextlib.asynccontextmanager
     async def running(self, steps: Iterable[Step]) -> AsyncGenerator[None]:
         """Inject faults during the block.  Neither its error nor a fault's interrupts healing."""
-        task = asyncio.create_task(self._start_each(steps), name="chaos")
+        self._given = iter(steps)
+        self._next = next(self._given, None)
+        self._set_timer()
         try:
             yield
         finally:
             self._over.set()
-            with single_error():
-                await asyncio.shield(task)
+            self._set_timer()
+            if self._active:
+                await asyncio.wait(self._active)
             if self._errors:
                 raise self._errors[0]
 
-    async def _start_each(self, steps: Iterable[Step]) -> None:
-        loop = asyncio.get_running_loop()
-        began_at = loop.time()
-        active: dict[asyncio.Task[None], Step] = {}
-        async with asyncio.TaskGroup() as group:
-            for step in steps:
-                await wait_for(self._over, began_at + step.at_us / SECOND - loop.time())
-                if self._over.is_set():
-                    return
-                active = {task: each for task, each in active.items() if not task.done()}
-                earlier = [task for task, each in active.items() if self._precedes(each, step)]
-                active[group.create_task(self._inject(step, earlier), name="chaos.fault")] = step
+    def add(self, step: Step) -> None:
+        """Inject one more fault, at its time."""
+        self._waiting.append(step)
+        self._set_timer()
+
+    def _first(self) -> Step | None:
+        """Return the step that begins next."""
+        steps = in_order(filter(None, (self._next, *self._waiting)))
+        return steps[0] if steps and not self._over.is_set() else None
+
+    def _set_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        if (step := self._first()) is not None:
+            at = self._began_at + step.at_us / SECOND
+            self._timer = self._loop.call_at(at, self._start, step, context=self._context)
+
+    def _start(self, step: Step) -> None:
+        if step is self._next:
+            self._next = next(self._given, None)
+        else:
+            self._waiting.remove(step)
+        self._active = {task: each for task, each in self._active.items() if not task.done()}
+        earlier = [task for task, each in self._active.items() if self._precedes(each, step)]
+        self._active[asyncio.create_task(self._inject(step, earlier), name="chaos.fault")] = step
+        self._set_timer()
 
     def _precedes(self, earlier: Step, later: Step) -> bool:
         ends = earlier.for_us > 0 or not earlier.kind.lasts
@@ -168,10 +206,10 @@ class _Injection:
             await asyncio.wait(earlier)
         if self._over.is_set():
             return
-        (entry,) = read_timetable([step.entry()])
         self._record.schedule.append(step.entry())
         self._cluster._chaos.injected.append(step)
         try:
+            (entry,) = read_timetable([step.entry()])
             await inject(
                 self._cluster,
                 entry,
@@ -179,8 +217,8 @@ class _Injection:
                     self._recovery.note(step), wait_for(self._over, entry.lasts_s)
                 ),
             )
-        except (PodwireError, OSError) as error:
-            if isinstance(error, UsageError) and self._cluster._chaos.replay is None:
+        except Exception as error:
+            if isinstance(error, UsageError) and self._cluster._chaos.is_drawn:
                 # The test has deleted the target, or has given it a fault itself.
                 self._record.schedule.remove(step.entry())
                 self._cluster._chaos.injected.remove(step)

@@ -6,8 +6,10 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
+    from podwire.emulator.testing.search.core.guide import Hits
+    from podwire.emulator.testing.search.core.reactor import Guidance, Site
     from podwire.emulator.testing.search.core.steps import Step
 
 
@@ -20,6 +22,16 @@ class ChaosPlan:
     replay: Sequence[Step] | None = None
     # Only in a search: the length of each block without faults.
     lengths_s: Sequence[float] | None = None
+    # The limit of the simulation's random delays; see ``Jitter.set``.
+    jitter_us: int | None = None
+    # If set, ``seed`` and the delays apply from the first block on, and this seed before it.
+    setup_seed: int | None = None
+    # With this, faults are added to those of ``replay``.
+    guidance: Guidance | None = None
+    # What the blocks reached, if that is recorded.
+    reached: dict[Site, Hits] | None = None
+    # A search may fork here, and change the fields above.
+    before_first_block: Callable[[], None] | None = None
 
     injected: list[Step] = dataclasses.field(default_factory=list[Any])
     measured_s: list[float] = dataclasses.field(default_factory=list[float])
@@ -30,3 +42,13 @@ class ChaosPlan:
     spared_node: str = ""
     # The namespace and name of the pod of each client that the test has open.
     client_pods: list[tuple[str, str]] = dataclasses.field(default_factory=list[tuple[str, str]])
+
+    @property
+    def is_drawn(self) -> bool:
+        """Whether the faults are random or those of a search, rather than a user's."""
+        return self.replay is None or self.lengths_s is not None
+
+    def length_s(self, block: int) -> float | None:
+        """Return the length of a block without faults, if it is known."""
+        lengths_s = self.lengths_s or ()
+        return lengths_s[block] if block < len(lengths_s) else None

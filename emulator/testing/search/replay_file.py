@@ -1,6 +1,7 @@
 """The file of ``--podwire-replay``: a test, its seeds and its faults.
 
-Version 1 was a schedule with all other values in comments.  It is still read.
+Version 1 was a schedule with all other values in comments.  Version 2 had neither ``setup_seed``
+nor ``jitter_us``, whose absence has the meaning of that version.  Both are still read.
 """
 
 from __future__ import annotations
@@ -19,8 +20,12 @@ from podwire.emulator.testing.search.core.steps import SECOND, Step, entry_line,
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-VERSION: Final = 2
-_FIELDS: Final = {"test": str, "seed": int, "cluster_seed": int, "time_limit": int}
+VERSION: Final = 3
+_FIELDS: Final = {
+    "test": str,
+    **dict.fromkeys(("seed", "cluster_seed", "time_limit", "setup_seed", "jitter_us"), int),
+}
+MAX_JITTER_US: Final = 1_000_000
 _REQUIRED: Final = ("version", "seed", "faults")
 # The comments of version 1, with the white space that editors add and remove.
 _FIELD: Final = re.compile(rf"^[^\S\n]*#[^\S\n]*({'|'.join(_FIELDS)}):(.*)$", re.MULTILINE)
@@ -35,6 +40,8 @@ class Replay(NamedTuple):
     seed: int | None = None
     cluster_seed: int | None = None
     time_limit: int | None = None
+    setup_seed: int | None = None
+    jitter_us: int | None = None
 
     def text(self) -> str:
         """Return the contents of the file."""
@@ -78,6 +85,8 @@ def read_replay(path: str) -> Replay:
         if name in fields and type(fields[name]) is not kind:
             wanted = "a quoted name" if kind is str else "an integer"
             raise UsageError(f"{name}: expected {wanted}, got {fields[name]!r}")
+    if not 0 <= fields.get("jitter_us", 0) <= MAX_JITTER_US:
+        raise UsageError(f"jitter_us: expected 0 to {MAX_JITTER_US}, got {fields['jitter_us']}")
     faults = faults_with_blocks(fields["faults"])
     steps: list[Step] = []
     for block in sorted({block for block, _ in faults}):
@@ -86,7 +95,7 @@ def read_replay(path: str) -> Replay:
 
 
 def _check_keys(fields: dict[str, Any]) -> None:
-    if fields.get("version", VERSION) != VERSION:
+    if fields.get("version", VERSION) not in (2, VERSION):
         raise UsageError(
             f"version: expected {VERSION}, got {fields['version']!r}; upgrade Podwire if a newer "
             "release wrote the file"

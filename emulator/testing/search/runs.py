@@ -11,9 +11,12 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing.instances.errors import is_users
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Callable, Mapping
 
+    from podwire.emulator.testing.search.core.guide import Choice, Hits
+    from podwire.emulator.testing.search.core.reactor import Site
     from podwire.emulator.testing.search.core.steps import Step
+    from podwire.emulator.testing.search.plan import ChaosPlan
 
 # Cleanup that waits forever, or code that ignores the cancellation, is cancelled again.
 CANCEL_AGAIN_S: Final = 400.0
@@ -21,12 +24,23 @@ MAX_SHOWN_TASKS: Final = 10
 
 
 class Run(NamedTuple):
-    """``steps`` is None for faults that are drawn from the seed."""
+    """See ``ChaosPlan`` for the fields; ``records`` asks for the sites that the run reaches."""
 
-    seed: int
-    steps: tuple[Step, ...] | None
+    choice: Choice
     limit_s: int | None
     lengths_s: tuple[float, ...] = ()
+    setup_seed: int | None = None
+    records: bool = False
+
+    def having(self, **fields: Any) -> Run:
+        """Return the run with other fields of its choice."""
+        return self._replace(choice=self.choice._replace(**fields))
+
+    def apply_to(self, plan: ChaosPlan) -> None:
+        """Let the plan decide the faults of this run."""
+        plan.seed, plan.jitter_us, plan.replay, plan.guidance = self.choice
+        plan.lengths_s, plan.setup_seed = self.lengths_s, self.setup_seed
+        plan.reached = {} if self.records else None
 
 
 class Outcome(NamedTuple):
@@ -40,7 +54,12 @@ class Outcome(NamedTuple):
     virtual_s: float
     hosts: tuple[tuple[str, str], ...]
     # The place and the description of each error in served code.
-    served_errors: tuple[tuple[str, str], ...] = ()
+    served_errors: tuple[tuple[str, str], ...]
+    reached: Mapping[Site, Hits]
+    # Whether each label of ``sometimes`` was ever true.
+    labels: Mapping[str, bool]
+    # Whether later runs can begin at the first ``chaos()`` block.
+    shares_setup: bool
 
 
 class NeverEndsError(PodwireError):
@@ -59,11 +78,14 @@ def _waits_at(task: asyncio.Task[Any]) -> str:
 
 
 @contextlib.asynccontextmanager
-async def ending_within(limit_s: int | None) -> AsyncGenerator[None]:
-    """Raise NeverEndsError from the place where the block waits after ``limit_s``."""
+async def ending_within(limit_s: int | None) -> AsyncGenerator[Callable[[int], None]]:
+    """Raise NeverEndsError from the place where the block waits after ``limit_s``.
+
+    The block receives a function that replaces the limit.
+    """
     __tracebackhide__ = True
     if limit_s is None:
-        yield
+        yield lambda _: None
         return
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
@@ -83,9 +105,14 @@ async def ending_within(limit_s: int | None) -> AsyncGenerator[None]:
         task.cancel()
         timer = loop.call_later(CANCEL_AGAIN_S, expire)
 
-    timer = loop.call_later(limit_s, expire)
+    def replace(new_s: int) -> None:
+        nonlocal limit_s, timer
+        timer.cancel()
+        limit_s, timer = new_s, loop.call_at(began_at + new_s, expire)
+
+    began_at, timer = loop.time(), loop.call_later(limit_s, expire)
     try:
-        yield
+        yield replace
     except (Exception, asyncio.CancelledError) as error:
         if not lines:
             raise

@@ -1,7 +1,7 @@
 """Runs jobs in processes that are forked from a prepared state.
 
-Each worker prepares once, and then forks a child for each job.  Workers share no files, so they can
-run in parallel.
+Each worker prepares once, and then forks a child for each job.  A child may take over this role,
+so that later jobs skip what it has done.  Workers share no files, so they can run in parallel.
 """
 
 from __future__ import annotations
@@ -37,20 +37,25 @@ class Died(NamedTuple):
 
 
 class Workers(Generic[J, R]):
-    """``prepare`` runs once in each worker, and returns the function that runs a job."""
+    """``work`` prepares, calls its argument to fork and get a job, and returns the job's result."""
 
-    def __init__(self, count: int, folder: Path, prepare: Callable[[], Callable[[J], R]]) -> None:
+    def __init__(self, count: int, folder: Path, work: Callable[[Callable[[], J]], R]) -> None:
         self._count = count
         self._folder = folder
-        self._prepare = prepare
+        self._work = work
         self._pids: dict[Connection, int] = {}
         # The number of each worker's job; None if its result is no longer wanted.
         self._busy: dict[Connection, int | None] = {}
         # The real time after which a job is killed.
         self.limit_s = 600.0
 
-    def results(self, jobs: Iterable[J]) -> Generator[tuple[J, R | Died]]:
-        """Yield each job with its result, in order; later jobs may already have begun."""
+    def results(
+        self, jobs: Iterable[J], needs: Callable[[int], int] = lambda _: 0
+    ) -> Generator[tuple[J, R | Died]]:
+        """Yield each job with its result, in order; later jobs may already have begun.
+
+        The job with the number ``n`` is requested when ``needs(n)`` results have been yielded.
+        """
         self._busy = dict.fromkeys(self._busy)
         waiting, wanted = iter(jobs), 0
         begun: list[J] = []
@@ -61,6 +66,8 @@ class Workers(Generic[J, R]):
                 yield begun[wanted], done.pop(wanted)
                 wanted += 1
             while len(self._busy) < self._count and len(done) < LOOKAHEAD * self._count:
+                if wanted < needs(len(begun)):
+                    break
                 if (job := next(waiting, None)) is None:
                     is_exhausted = True
                     break
@@ -86,32 +93,12 @@ class Workers(Generic[J, R]):
         if not (pid := _fork()):
             for each in (ours, *self._pids):
                 each.close()
-            self._work(theirs)
+            _Worker[J, R](theirs).run(self._folder, self._work)
         self._pids[ours] = pid
         with contextlib.suppress(OSError):
             os.setpgid(pid, pid)
         theirs.close()
         return ours
-
-    def _work(self, parent: Connection) -> NoReturn:
-        try:
-            os.setpgid(0, 0)  # Ctrl-C reaches only the parent, which kills the group
-            _silence()
-            tempfile.tempdir = tempfile.mkdtemp(dir=self._folder)
-            try:
-                run = self._prepare()
-            except Exception:
-                failure = Died(f"the cluster did not start:\n{traceback.format_exc()}")
-                while parent.recv():
-                    parent.send(failure)
-            gc.freeze()  # a collection would copy every page
-            while True:
-                job, limit_s = parent.recv()
-                parent.send(_in_child(run, job, limit_s, parent))
-        finally:
-            with contextlib.suppress(OSError):
-                os.killpg(os.getpid(), signal.SIGKILL)
-            os._exit(1)
 
     def close(self) -> None:
         """Kill the workers and their runs."""
@@ -142,28 +129,71 @@ def _silence() -> None:
         os.dup2(null, number)
 
 
-def _in_child(run: Callable[[J], R], job: J, limit_s: float, parent: Connection) -> R | Died:
-    reader, writer = Pipe(duplex=False)
-    if not (pid := _fork()):
+class _Worker(Generic[J, R]):
+    """The state of a worker, and of the processes that are forked from it."""
+
+    def __init__(self, parent: Connection) -> None:
+        self._parent, self._group = parent, os.getpid()
+        self._job: J
+        self._limit_s = 0.0
+        # In the process of a job, the pipe for its result.
+        self._result: Connection | None = None
+
+    def run(self, folder: Path, work: Callable[[Callable[[], J]], R]) -> NoReturn:
         try:
-            parent.close()
+            os.setpgid(0, 0)  # Ctrl-C reaches only the parent, which kills the group
+            _silence()
+            tempfile.tempdir = tempfile.mkdtemp(dir=folder)
+            result: R | Died
             try:
-                writer.send(run(job))
+                result = work(self._fork_for_each_job)
             except Exception:
-                writer.send(Died(traceback.format_exc()))
+                reason = "" if self._result else "the cluster did not start:\n"
+                result = Died(reason + traceback.format_exc())
+            while self._result is None and self._parent.recv():
+                self._parent.send(result)
+            assert self._result is not None
+            self._result.send(result)
         finally:
+            if self._result is None:
+                self._end_group()
             os._exit(0)
-    writer.close()
-    result: R | Died | None = None
-    with reader, contextlib.suppress(EOFError):
-        # The parent sends nothing during a job, so its connection is readable only when it is gone.
-        if reader in wait([reader, parent], limit_s):
-            result = reader.recv()
-        else:
-            result = Died(
-                f"it did not end within {limit_s:.0f} s of real time; look for a loop or a "
-                "blocking call that never awaits"
-            )
-    os.kill(pid, signal.SIGKILL)
-    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    return Died(f"its process ended with status {code}") if result is None else result
+
+    def _fork_for_each_job(self) -> J:
+        """Return only in the forks.  If a fork calls this again, it replaces the worker."""
+        try:
+            if self._result is None:
+                self._job, self._limit_s = self._parent.recv()
+            else:
+                self._result.send(None)
+            gc.freeze()  # a collection would copy every page
+            while True:
+                reader, self._result = Pipe(duplex=False)
+                if not (pid := _fork()):
+                    return self._job
+                self._result.close()
+                self._parent.send(self._result_of(pid, reader))
+                self._job, self._limit_s = self._parent.recv()
+        except BaseException:  # the test's code must not see it
+            self._end_group()
+
+    def _result_of(self, pid: int, reader: Connection) -> R | Died:
+        result: R | Died | None = None
+        with reader, contextlib.suppress(EOFError):
+            # The parent sends nothing during a job, so it is readable only when it is gone.
+            if reader not in wait([reader, self._parent], self._limit_s):
+                result = Died(
+                    f"it did not end within {self._limit_s:.0f} s of real time; look for a loop "
+                    "or a blocking call that never awaits"
+                )
+            elif (result := reader.recv()) is None:
+                os.waitpid(pid, 0)
+                self._end_group()
+        os.kill(pid, signal.SIGKILL)
+        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        return Died(f"its process ended with status {code}") if result is None else result
+
+    def _end_group(self) -> NoReturn:
+        with contextlib.suppress(OSError):
+            os.killpg(self._group, signal.SIGKILL)
+        os._exit(1)

@@ -24,6 +24,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
+def default_jitter_us(seed: int) -> int | None:
+    """Outside a search, a seed other than the default decides ties, which takes no time."""
+    return 0 if seed else None
+
+
 class ThreadedLoop(SimLoop):
     """A simulated loop that also runs functions in threads."""
 
@@ -66,6 +71,8 @@ class Simulation:
         self.loop.before_waiting(self._before_waiting)
         # What ``os.urandom`` returns.
         self.entropy = seeded_rng(seed, "entropy")
+        # Called before each iteration of the loop.
+        self.on_iteration: Callable[[], None] | None = None
         self._interruption: BaseException | None = None
         self._runner = asyncio.Runner(loop_factory=lambda: self.loop)
         self.until_closed.enter_context(entropy.seeded_random(seed))
@@ -76,11 +83,17 @@ class Simulation:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def reseed(self, seed: int) -> None:
-        """Derive all further randomness from ``seed``."""
+    def reseed(self, seed: int, jitter_us: int | None = None) -> None:
+        """Derive all further randomness from ``seed``; see ``Jitter.set`` for the limit."""
+        self.loop.jitter.set(jitter_us, seeded_rng(seed, "jitter"))
         self.world.reseed(seed)
         self.entropy = seeded_rng(seed, "entropy", "reseeded")
         random.seed(seed)
+
+    def decide_ties(self) -> None:
+        """Let the seed order simultaneous arrivals, unless it is the default."""
+        seed = self.world.seed
+        self.loop.jitter.set(default_jitter_us(seed), seeded_rng(seed, "jitter"))
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion."""
@@ -126,7 +139,10 @@ class Simulation:
     def _before_waiting(self, timeout: float | None) -> float | None:
         if self._interruption is not None:
             raise self._interruption
-        return self.threads.before_waiting(timeout)
+        timeout = self.threads.before_waiting(timeout)
+        if self.on_iteration is not None:
+            self.on_iteration()
+        return timeout
 
     def close(self) -> None:
         """Cancel the remaining tasks, close the loop and restore the standard library."""

@@ -11,7 +11,6 @@ import pytest
 from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps
 from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
-from podwire.emulator.testing.search.minimizer import minimize
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
 
 if TYPE_CHECKING:
@@ -67,7 +66,7 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
         Step(3456 * MS, 4300 * MS, "hang", ("node-9",)),
     )
     hosts = [("a", "node-9"), ("y", "node-9")]
-    assert shrink((*drawn(3, 60), *needed), first_failing, minimize, hosts) == (
+    assert shrink((*drawn(3, 60), *needed), first_failing, hosts) == (
         Step(0, 2 * SECOND, "cut", ("x", "b")),
         Step(3 * SECOND, 10 * MS, "hang", ("y",)),
     )
@@ -83,7 +82,7 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
     ],
 )
 def test_shrinking_introduces_no_kind_of_fault_that_the_test_may_exclude(step: Step) -> None:
-    assert shrink((step,), lambda each: next(filter(None, each), None), minimize) == (step,)
+    assert shrink((step,), lambda each: next(filter(None, each), None)) == (step,)
 
 
 def test_shrinking_simplifies_disruptions() -> None:
@@ -96,7 +95,7 @@ def test_shrinking_simplifies_disruptions() -> None:
         Step(1500 * MS, 0, "delete_pod", ("db-0",)),
         Step(2345 * MS, 17 * SECOND, "drain", ("node-0",)),
     )
-    assert shrink(steps, first_failing, minimize, [("a", "node-0")]) == (
+    assert shrink(steps, first_failing, [("a", "node-0")]) == (
         Step(0, 0, "delete_pod", ("deployment/web",)),
         Step(0, 10 * MS, "drain", ("node-0",)),
     )

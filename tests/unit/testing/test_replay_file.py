@@ -34,6 +34,8 @@ REPLAYS = st.builds(
     SEEDS,
     st.none() | SEEDS,
     st.none() | st.integers(1, 10_000),
+    st.none(),
+    st.none(),
 )
 ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig", "utf-16"])
 
@@ -61,6 +63,16 @@ def test_an_edited_file_names_the_same_run(tmp_path_factory, replay, write, seed
     file = tmp_path_factory.getbasetemp() / "edited.yaml"
     file.write_bytes(edited(write(replay), random.Random(seed)).encode(encoding))
     assert read_replay(str(file)) == replay
+
+
+@given(REPLAYS, st.none() | SEEDS, st.none() | st.integers(0, 300))
+def test_version_3_only_adds_fields(tmp_path_factory, replay, setup_seed, jitter_us) -> None:
+    file = tmp_path_factory.getbasetemp() / "versions.yaml"
+    file.write_text(replay.text().replace("version: 3", "version: 2", 1))
+    assert read_replay(str(file)) == replay
+    newer = replay._replace(setup_seed=setup_seed, jitter_us=jitter_us)
+    file.write_text(newer.text())
+    assert read_replay(str(file)) == newer
 
 
 @pytest.mark.parametrize("steps", [STEPS[:2], STEPS[2:3], ()])
@@ -103,7 +115,8 @@ def test_a_file_with_several_blocks_is_no_schedule() -> None:
         ("{version: 2, faults: []}", "'seed' is missing"),
         ("{version: 2, seed: '1', faults: []}", "seed: expected an integer"),
         ("{version: 2, seed: 1, seed: 2, faults: []}", "seed"),
-        ("{version: 3, seed: 1, faults: []}", "upgrade Podwire"),
+        ("{version: 4, seed: 1, faults: []}", "upgrade Podwire"),
+        ("{version: 3, seed: 1, faults: [], jitter_us: -1}", "jitter_us: expected 0 to"),
         ("{version: 2, seed: 1, faults: }", "faults: expected a list"),
         ("{version: 2, seed: 1, faults: [{block: 0, cut: a}]}", "block: expected 1 or more"),
     ],

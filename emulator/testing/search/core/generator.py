@@ -105,37 +105,45 @@ def draw_steps(
     weighted = [kind for kind in kinds for _ in range(WEIGHTS[kind])]
     if length_s is not None and uniform() < 0.5:
         # Some bugs need the same kind repeatedly, or are hidden by another kind.
-        few = {_pick(uniform, weighted) for _ in range(2)}
+        few = {pick(uniform, weighted) for _ in range(2)}
         weighted = [kind for kind in weighted if kind in few]
-    longest_s: float = _pick(uniform, LONGEST_FAULTS_S)
+    longest_s: float = pick(uniform, LONGEST_FAULTS_S)
     if length_s is None:
         now_s = uniform() * 0.01
     else:
-        now_s = uniform() * length_s * _pick(uniform, (1, 0.5, 0.2, 0.05))
+        now_s = uniform() * length_s * pick(uniform, (1, 0.5, 0.2, 0.05))
     while True:
         if length_s is None:
             span_s, longest_s = max(0.03, now_s / 2), min(max(2, now_s), 20)
         else:
             span_s = max(0.01, length_s / 4, now_s / 4)
         burst: list[Step] = []
-        for _ in range(_pick(uniform, (1, 2, 2, 3))):
-            fault, places, options = _fault(uniform, targets, _pick(uniform, weighted))
-            for_s = longest_s / 15 ** uniform() if KINDS[fault].lasts else 0
+        for _ in range(pick(uniform, (1, 2, 2, 3))):
             at_us = round(now_s * SECOND, -3 if now_s > 0.05 else -1)
-            step = Step(int(at_us), _two_digits(for_s), fault, places, tuple(options.items()))
+            step, for_s = draw_step(uniform, targets, weighted, int(at_us), longest_s)
             if not any(targets.conflict(step, each) for each in burst):
                 burst.append(step)
-            now_s += uniform() * min(for_s or 1, _pick(uniform, (span_s, longest_s))) + 0.001
+            now_s += uniform() * min(for_s or 1, pick(uniform, (span_s, longest_s))) + 0.001
         yield from burst
         now_s = max(now_s, *(step.ends_us / SECOND for step in burst))
         now_s += (0.1 + 0.9 * uniform()) * min(max(span_s, 0.5), LONGEST_CALM_S)
+
+
+def draw_step(
+    uniform: Uniform, targets: Targets, names: Sequence[str], at_us: int, longest_s: float
+) -> tuple[Step, float]:
+    """Return a fault of one of the ``names``, and its duration before it was rounded."""
+    fault, places, options = _fault(uniform, targets, pick(uniform, names))
+    for_s = longest_s / 15 ** uniform() if KINDS[fault].lasts else 0
+    return Step(at_us, _two_digits(for_s), fault, places, tuple(options.items())), for_s
 
 
 def _two_digits(seconds: float) -> int:
     return int(round(seconds * SECOND, -math.floor(math.log10(seconds)) - 5)) if seconds else 0
 
 
-def _pick(uniform: Uniform, choices: Sequence[T]) -> T:
+def pick(uniform: Uniform, choices: Sequence[T]) -> T:
+    """Return a random one of the choices."""
     return choices[int(uniform() * len(choices))]
 
 
@@ -144,27 +152,27 @@ def _fault(
 ) -> tuple[str, tuple[str, ...], Mapping[str, Any]]:
     """Return the kind, the places and the options of a fault of ``faults=``."""
     if name == "dns":
-        return _pick(uniform, PROGRAM_STOPS), ("dns",), {}
+        return pick(uniform, PROGRAM_STOPS), ("dns",), {}
     kind, draw = _DRAWS[name]
     if kind.shape == "link":
         places = _sides(uniform, targets)
     elif kind.shape == "action":
-        places = (_pick(uniform, targets.pods),)
+        places = (pick(uniform, targets.pods),)
     elif kind.shape == "disruption":
-        places = (_pick(uniform, [place for each, place in targets.disruptions if each == name]),)
+        places = (pick(uniform, [place for each, place in targets.disruptions if each == name]),)
     else:
         is_machine = kind.machines_only or not targets.programs or uniform() < 0.2
         names = targets.machines if is_machine and targets.machines else targets.programs
-        places = (_pick(uniform, names),)
+        places = (pick(uniform, names),)
     if draw.option == "one_way":  # the random choice is the direction
-        return kind.name, places[:: _pick(uniform, (1, -1))], {"one_way": True}
-    return kind.name, places, {draw.option: _pick(uniform, draw.values)} if draw.option else {}
+        return kind.name, places[:: pick(uniform, (1, -1))], {"one_way": True}
+    return kind.name, places, {draw.option: pick(uniform, draw.values)} if draw.option else {}
 
 
 def _sides(uniform: Uniform, targets: Targets) -> tuple[str, ...]:
     """Return one of the shapes of a partition."""
     if targets.uplinks and (not (targets.pods or targets.nodes) or uniform() < 0.3):
-        return _pick(uniform, targets.uplinks)
+        return pick(uniform, targets.uplinks)
     if targets.nodes and (not targets.pods or uniform() < 0.15):
         node, *others = sorted(targets.nodes, key=lambda _: uniform())
         rest = [each for each in targets.peers if each != node]
@@ -177,7 +185,7 @@ def _sides(uniform: Uniform, targets: Targets) -> tuple[str, ...]:
     shapes += ["pair", "pair"] if len(names) > 1 else []
     shapes += ["halves", "bridge"] if len(names) > 2 else []
     shapes += ["replicas"] if names[0] in targets.groups else []
-    shape = _pick(uniform, shapes)
+    shape = pick(uniform, shapes)
     if shape == "isolate":
         return (names[0],)
     if shape == "replicas":

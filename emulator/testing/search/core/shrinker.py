@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import itertools
 from typing import TYPE_CHECKING, Final
 
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     Hosts = Sequence[tuple[str, str]]
     # Returns the faults that began in the first candidate that fails like the original, or None.
     FirstFailing = Callable[[Iterable[Schedule]], Schedule | None]
-    # Returns a small number up to the given one, which is accepted, that the function accepts.
-    Minimize = Callable[[int, Callable[[int], bool]], int]
 
 DURATIONS_US: Final = (
     *(each * MS for each in (10, 100, 200, 500)),
@@ -29,9 +28,7 @@ SWEEP_FAULTS: Final = 4
 ROUNDS: Final = 2
 
 
-def shrink(
-    steps: Schedule, first_failing: FirstFailing, minimize: Minimize, hosts: Hosts = ()
-) -> Schedule:
+def shrink(steps: Schedule, first_failing: FirstFailing, hosts: Hosts = ()) -> Schedule:
     """Return the simplest schedule that was found to fail like ``steps``."""
     if first_failing([()]) is not None:
         return ()
@@ -43,7 +40,7 @@ def shrink(
             steps = fewer
         index = 0
         while index < len(steps):
-            steps = _simplify(steps, index, first_failing, minimize, hosts, allowed)
+            steps = _simplify(steps, index, first_failing, hosts, allowed)
             index += 1
         if steps == before:
             break
@@ -78,7 +75,6 @@ def _simplify(
     steps: Schedule,
     index: int,
     first_failing: FirstFailing,
-    minimize: Minimize,
     hosts: Hosts,
     allowed: Collection[object],
 ) -> Schedule:
@@ -87,15 +83,17 @@ def _simplify(
     def having(step: Step) -> Schedule:
         return (*steps[:index], step, *steps[index + 1 :])
 
+    def fails(option: Step) -> bool:
+        return first_failing([having(option)]) is not None
+
     def simplest(options: Sequence[Step]) -> Step:
-        ladder = [*options, step]
-        last = len(options)
-        return ladder[
-            minimize(last, lambda at: at == last or first_failing([having(ladder[at])]) is not None)
-        ]
+        """Try the first option, then bisect the others; the result is known to fail."""
+        if options and fails(options[0]):
+            return options[0]
+        return [*options, step][bisect.bisect_left(options, True, min(1, len(options)), key=fails)]
 
     def first(options: Iterable[Step]) -> Step:
-        return next((each for each in options if first_failing([having(each)]) is not None), step)
+        return next(filter(fails, options), step)
 
     step = steps[index]
     step = first(each for each in _simpler_kinds(step) if _kind(each) in allowed)

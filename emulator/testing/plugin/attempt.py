@@ -1,0 +1,92 @@
+"""What the workers of a search do: start the cluster, fork for each run, and report its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import tempfile
+import traceback
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.testing.instances.errors import failure_of
+from podwire.emulator.testing.labels import TABLES
+from podwire.emulator.testing.search import lines
+from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.emulator.testing.search.runs import Outcome
+from podwire.emulator.testing.search.setup_effects import SetupEffects
+from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+from podwire.emulator.testing.simulation.membership import member_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from podwire.emulator.testing.plugin.virtual import VirtualTest
+    from podwire.emulator.testing.search.runs import Run
+
+
+class Attempt:
+    """Each run gets the files in ``roots`` as they were when ``fork`` was called."""
+
+    def __init__(self, test: VirtualTest, roots: Sequence[Path], fork: Callable[[], Run]) -> None:
+        self._test, self._roots, self._fork = test, roots, fork
+        # The cluster lives until the process ends.
+        self._stack = contextlib.ExitStack()
+        self._simulation = self._stack.enter_context(test.start())
+        self._effects: SetupEffects | None = None
+        self._shares_setup = False
+
+    def run(self) -> Outcome:
+        """Return only in the forks."""
+        test, labels = self._test, dict[str, bool]()
+        TABLES.append(labels)
+        lines.watch(self._simulation)
+        test.before_test, test.before_first_block = self._observe_setup, self._share_setup
+        test.follow(plan := ChaosPlan())
+        self._fork_for_each_run()
+        failure, text, is_skipped, began_at = "", "", False, self._simulation.loop.time()
+        try:
+            test.run(self._simulation, describe=False)
+        except pytest.skip.Exception:
+            is_skipped = True
+        except BaseException as error:
+            failure, text = failure_of(error), "".join(traceback.format_exception(error))
+        return Outcome(
+            failure,
+            is_skipped,
+            text,
+            injected=(*plan.injected,),
+            lengths_s=(*plan.measured_s,),
+            virtual_s=self._simulation.loop.time() - began_at,
+            hosts=(*sorted(plan.hosts),),
+            served_errors=tuple((each.place, each.text) for each in test.errors),
+            reached=plan.reached or {},
+            labels=labels,
+            shares_setup=self._shares_setup,
+        )
+
+    def _fork_for_each_run(self) -> None:
+        snapshots = [*map(DirectorySnapshot, (Path(tempfile.gettempdir()), *self._roots))]
+        for snapshot in snapshots:
+            snapshot.release()
+        run = self._fork()
+        for snapshot in snapshots:
+            snapshot.restore()
+        run.apply_to(self._test.plan)
+        self._test.limit_s = run.limit_s
+
+    def _observe_setup(self) -> None:
+        if self._test.plan.setup_seed is not None:
+            self._effects = SetupEffects(self._simulation)
+
+    def _share_setup(self) -> None:
+        """Let this and all later runs begin here, if the test allows it."""
+        self._shares_setup = self._effects is not None and self._effects.end()
+        if self._shares_setup:
+            with member_of(None):
+                self._fork_for_each_run()
+            asyncio._set_running_loop(self._simulation.loop)  # asyncio forgets it in a fork
+            assert self._test.limit_s is not None
+            self._test.replace_limit(self._test.limit_s)

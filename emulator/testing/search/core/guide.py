@@ -1,0 +1,102 @@
+"""Chooses the next run of a search from what the earlier runs reached.
+
+There are three kinds of runs.  A random run draws its faults from its seed.  A guided run draws
+them with ``reactor``.  A continued run repeats an earlier one up to a site that the calm run did
+not reach, adds a fault there, and goes on as a guided run.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.testing.search.core.generator import pick
+from podwire.emulator.testing.search.core.reactor import Guidance
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.testing.search.core.generator import Uniform
+    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.steps import Step
+
+RANDOM, GUIDED, CONTINUED = "random", "guided", "continued"
+ROTATION: Final = (RANDOM, GUIDED, GUIDED, CONTINUED, GUIDED, CONTINUED)
+# Code that runs less often than this in the calm run gives too few moments for faults.
+MIN_CALM_HITS: Final = 8
+# Each seed chooses one limit for the delays of links, sockets and the event loop.
+JITTERS_US: Final = (20, 100, 300)
+
+
+class Hits(NamedTuple):
+    """The block and the time at which a run first reached a site, and how often it did."""
+
+    first: tuple[int, int]
+    times: int = 1
+    # The classes of the faults that began there.
+    faults: tuple[str, ...] = ()
+
+
+class Choice(NamedTuple):
+    """What makes a run differ from others; ``steps`` is None for faults drawn from the seed."""
+
+    seed: int
+    jitter_us: int | None = None
+    steps: tuple[Step, ...] | None = None
+    guidance: Guidance | None = None
+
+
+class _Rare(NamedTuple):
+    """A site that the calm run did not reach, and the run that needed the fewest faults for it."""
+
+    run: Choice
+    moment: tuple[int, int]
+
+
+class Guide:
+    """``calm`` is what the run without faults reached."""
+
+    def __init__(self, uniform: Uniform, calm: Mapping[Site, Hits]) -> None:
+        self._uniform = uniform
+        # Lines that run together count as one, and a frequent line counts as much as a rare one.
+        moments = len({each.first for each in calm.values()})
+        self._calm = {site: 1 / (moments * each.times) for site, each in calm.items()}
+        self._is_busy = any(each.times * moments >= MIN_CALM_HITS for each in calm.values())
+        self._rare: dict[Site, _Rare] = {}
+        self._runs: Counter[Site] = Counter()
+        self._hits: Counter[Site] = Counter()
+        self._tried: dict[Site, Counter[str]] = defaultdict(Counter)
+        self._focused: Counter[Site] = Counter()
+
+    def learn(self, run: Choice, injected: Sequence[Step], reached: Mapping[Site, Hits]) -> None:
+        """Note the outcome of a run that passed."""
+        for site, hits in reached.items():
+            self._tried[site].update(hits.faults)
+            if site in self._calm:
+                continue
+            self._runs[site] += 1
+            self._hits[site] += hits.times
+            steps = tuple(each for each in injected if (each.block, each.at_us) <= hits.first)
+            known = self._rare.get(site)
+            if known is None or len(steps) <= len(known.run.steps or ()):
+                self._rare[site] = _Rare(run._replace(steps=steps, guidance=None), hits.first)
+
+    def choose(self, number: int, seed: int) -> Choice:
+        """Return the run with that number, from 0; ``seed`` is one that no run has had."""
+        kind = ROTATION[number % len(ROTATION)]
+        fresh = Choice(seed, pick(self._uniform, JITTERS_US))
+        means = {site: self._hits[site] / runs for site, runs in self._runs.items()}
+        tried = {site: {**classes} for site, classes in self._tried.items() if classes}
+        guidance = Guidance(seed, self._calm, means, tried)
+        if kind == CONTINUED and self._rare:
+            site = min(self._rare, key=self._attention)
+            run, moment = chosen = self._rare[site]
+            self._focused.update(each for each, rare in self._rare.items() if rare == chosen)
+            return run._replace(guidance=guidance._replace(focus=site, begins=moment))
+        if kind != RANDOM and self._is_busy:
+            return fresh._replace(steps=(), guidance=guidance)
+        return fresh
+
+    def _attention(self, site: Site) -> float:
+        """A continued run counts even if it has not ended yet, or did not get to its site."""
+        return self._tried[site].total() + self._focused[site] + self._uniform()

@@ -1,0 +1,77 @@
+"""Reports the lines that the code under test runs; only the workers of a search do this.
+
+From Python 3.12 on, ``sys.monitoring`` watches only the functions under test.  Python 3.11 has
+only ``sys.settrace``, which slows all code down, so it is active only in those iterations of the
+event loop that continue the test or served code.
+"""
+
+from __future__ import annotations
+
+import functools
+import sys
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.net.sim.host import current_host
+from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.errors import is_users
+from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.labels import LISTENERS
+
+if TYPE_CHECKING:
+    from types import CodeType, FrameType
+
+    from podwire.emulator.testing.simulation.simulation import Simulation
+
+# Those that Python has not assigned to debuggers, coverage tools, profilers and optimizers.
+TOOL_IDS: Final = (4, 3)
+_is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
+
+
+def watch(simulation: Simulation) -> None:
+    """Pass each line to the ``LISTENERS``, until this process ends."""
+    # A coverage tool cannot save what it sees in a fork.
+    sys.settrace(None)
+    if sys.version_info >= (3, 12):
+        threading.settrace(None)
+        _monitor(sys.monitoring)
+    else:
+        threading.settrace(_on_call)
+        simulation.on_iteration = functools.partial(_trace_if_needed, simulation)
+
+
+def _monitor(monitoring: Any) -> None:
+    tool = next(each for each in TOOL_IDS if monitoring.get_tool(each) is None)
+
+    def on_start(code: CodeType, _: int) -> object:
+        if _is_users(code.co_filename):
+            monitoring.set_local_events(tool, code, monitoring.events.LINE)
+        return monitoring.DISABLE
+
+    monitoring.use_tool_id(tool, "podwire")
+    monitoring.register_callback(tool, monitoring.events.PY_START, on_start)
+    monitoring.register_callback(tool, monitoring.events.LINE, _on_line)
+    monitoring.set_events(tool, monitoring.events.PY_START)
+
+
+def _on_line(code: CodeType, line: int) -> None:
+    for listener in LISTENERS:
+        listener((code.co_filename, line))
+
+
+def _trace_if_needed(simulation: Simulation) -> None:
+    is_needed = LISTENERS and any(
+        context.get(current_host) is None or context.get(CURRENT) is not None
+        for context in freezer.ready_contexts(simulation.loop)
+    )
+    sys.settrace(_on_call if is_needed else None)
+
+
+def _on_call(frame: FrameType, _event: str, _argument: object) -> Any:
+    return _on_event if _is_users(frame.f_code.co_filename) else None
+
+
+def _on_event(frame: FrameType, event: str, _argument: object) -> Any:
+    if event == "line":
+        _on_line(frame.f_code, frame.f_lineno)
+    return _on_event
