@@ -1,6 +1,6 @@
 """The cost of one run of a fault search, compared with the same test in an earlier release.
 
-``python -m tests.bench.cluster.bench_search [RUNS]``
+``python -m tests.bench.search.bench_search [RUNS]``
 
 The test has three nodes, two served applications and 60 virtual seconds.  The earlier release runs
 it with a hand-written schedule.  A run's cost is the CPU time that RUNS (30) more runs add to a

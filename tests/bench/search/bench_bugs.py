@@ -1,0 +1,113 @@
+"""The CPU time until a fault search finds a planted bug, compared with an earlier release.
+
+``python -m tests.bench.search.bench_bugs [--seeds 10] [--runs 500] [--fixed] [BUG ...]``
+
+The applications are in ``bugs/``.  Each search runs on one CPU, and is stopped when it begins to
+shrink; its time includes the start of pytest and of the cluster.  A search that finds nothing
+counts with the time that it took, so a median with ``>`` is a lower bound.  ``--fixed`` instead
+searches the corrected applications once, with this version.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import re
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from tests.bench.trees import tree
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tests.bench.trees import Tree
+
+RELEASE: Final = "e2a90e0b"
+DIRECTORY: Final = Path(__file__).with_name("bugs")
+BUGS: Final = sorted({each.stem for each in DIRECTORY.glob("*.py")} - {"common"})
+
+
+class Search(NamedTuple):
+    """``runs`` is None if the search found nothing."""
+
+    cpu_s: float
+    runs: int | None
+
+
+def tree_cpu_s(pid: int) -> float:
+    """Return the CPU time of a process and its descendants, also of those that have ended."""
+    with contextlib.suppress(OSError):
+        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        own_s = sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+        return own_s + sum(tree_cpu_s(int(each)) for each in children)
+    return 0.0
+
+
+def search(version: Tree, bug: str, seed: int, runs: int, variant: str = "planted") -> Search:
+    """Search until the first failure."""
+    env = {**version.tools().env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    env |= {"SEED": str(seed), "BUG": variant}
+    cpu = sorted(os.sched_getaffinity(0))[seed % len(os.sched_getaffinity(0))]
+    argv = ["taskset", "-c", str(cpu), sys.executable, "-m", "pytest", "-v", f"{bug}.py"]
+    argv += ["-p", "podwire.pytest_plugin", f"--podwire-explore={runs}"]
+    with tempfile.TemporaryDirectory(prefix="pw-bench-") as directory:
+        shutil.copytree(DIRECTORY, directory, dirs_exist_ok=True)
+        pipe, output, cpu_s = subprocess.PIPE, "", 0.0
+        with subprocess.Popen(argv, cwd=directory, env=env, stdout=pipe, text=True) as process:
+            for line in process.stdout:
+                # The time of workers that pytest has killed is lost, so the maximum counts.
+                output, cpu_s = output + line, max(cpu_s, tree_cpu_s(process.pid))
+                if found := re.match(r"Run (\d+) of .* failed with .* Shrinking", line):
+                    process.send_signal(signal.SIGINT)
+                    process.communicate()
+                    return Search(cpu_s, int(found[1]))
+    if process.returncode:
+        sys.exit(output)
+    return Search(cpu_s, None)
+
+
+def median(searches: list[Search]) -> tuple[float, str]:
+    """Return the median CPU time, and a cell of the table."""
+    cpu_s = statistics.median(each.cpu_s for each in searches)
+    found = [each.runs for each in searches if each.runs is not None]
+    is_bound = any(each.runs is None and each.cpu_s <= cpu_s for each in searches)
+    bound = ">" if is_bound or 2 * len(found) <= len(searches) else ""
+    return cpu_s, f"{bound}{cpu_s:.0f} s, found {len(found)} of {len(searches)}"
+
+
+def main(arguments: Sequence[str] = ()) -> None:
+    """Print a row for each bug."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("bugs", nargs="*", default=BUGS, metavar="BUG")
+    parser.add_argument("--seeds", type=int, default=10)
+    parser.add_argument("--runs", type=int, default=500)
+    parser.add_argument("--fixed", action="store_true")
+    args = parser.parse_args(arguments)
+    with tree() as ours, tree(RELEASE) as release:
+        for bug in args.bugs if args.fixed else ():
+            failed = search(ours, bug, 0, args.runs, "fixed").runs
+            print(f"{bug:10}", f"run {failed} FAILED" if failed else f"{args.runs} runs passed")
+        if args.fixed:
+            return
+        for version in (release, ours):
+            search(version, BUGS[0], 0, 1)  # writes the bytecode
+        print(f"{'bug':10}{RELEASE:>26}{'this version':>26}{'ratio':>8}")
+        for bug in args.bugs:
+            (old_s, old), (new_s, new) = (
+                median([search(version, bug, seed, args.runs) for seed in range(args.seeds)])
+                for version in (release, ours)
+            )
+            print(f"{bug:10}{old:>26}{new:>26}{new_s / old_s:>8.2f}", flush=True)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
