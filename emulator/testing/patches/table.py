@@ -107,7 +107,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
     Library("anyio", "4.16"): {"anyio.lowlevel.RunVar: _current_vars": _POOLS},
     Library("httpx", "0.29"): {"httpx.AsyncHTTPTransport: _pool": "connects from a chosen pod"},
     Library("kubernetes", "37.0"): {
-        "kubernetes.client.Configuration: set_default get_default_copy": _ACCOUNT
+        "kubernetes.client.Configuration: set_default get_default_copy get_default": _ACCOUNT
     },
     Library("kubernetes_asyncio", "37.3"): {
         "kubernetes_asyncio.client.Configuration: set_default get_default_copy": _ACCOUNT,
@@ -138,7 +138,11 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
 }
 
 # The first major version that has a target; older ones need no patch for it.
-ADDED_IN: Final = {"aiodns.DNSResolver: query_dns": 4}
+ADDED_IN: Final = {
+    "aiodns.DNSResolver: query_dns": 4,
+    "kubernetes.client.Configuration: get_default": 37,
+    "kubernetes_asyncio.client.Configuration: get_default": 37,
+}
 
 
 def split(key: str) -> list[str]:

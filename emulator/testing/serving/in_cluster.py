@@ -75,6 +75,7 @@ IN_CLUSTER: Final = PatchSet(
         "os._Environ: __iter__": _names,
         "os._Environ: __len__": lambda _, environ: sum(1 for _ in environ),
         "kubernetes.client.Configuration: set_default get_default_copy": in_pods(_own_default),
+        "kubernetes.client.Configuration: get_default": in_pods(_own_default),
         "kubernetes_asyncio.client.Configuration: set_default": in_pods(_own_default),
         "kubernetes_asyncio.client.Configuration: get_default_copy": in_pods(_own_default),
         "kubernetes_asyncio.client.Configuration: get_default": in_pods(_own_default),

@@ -7,6 +7,7 @@ import inspect
 import ipaddress
 import signal
 import threading
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -14,6 +15,7 @@ from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
 from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods, rejection
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving import signals
 from podwire.emulator.testing.serving.failures import MAIN_TASK
 from podwire.emulator.testing.serving.network.pod import kernel_task
@@ -33,6 +35,11 @@ LISTEN_WITHIN_S: Final = 60.0
 LISTEN_WITHIN_VIRTUAL_S: Final = 300.0
 # How long a main function has to handle SIGTERM when the test has left it.
 LAST_GRACE_S: Final = 5.0
+ON_THE_LOOP: Final = (
+    "With port=, a plain function runs on the event loop. Instead of one that calls asyncio.run, "
+    "web.run_app or uvicorn.run, pass the coroutine function or the application. For one that "
+    "blocks, omit port=, or pass 'lambda: asyncio.to_thread(main)'."
+)
 
 
 class _WatchedNetwork(ChosenNetwork):
@@ -70,6 +77,8 @@ class Process:
         self._ready: asyncio.Future[None] = instance.loop.create_future()
         self._addresses: dict[int, str] = {}
         self._is_application = not is_function(program)
+        is_virtual = isinstance(instance.loop, SimLoop)
+        self._limit_s = LISTEN_WITHIN_VIRTUAL_S if is_virtual else LISTEN_WITHIN_S
         self._has_started = False
         self._is_exiting = False
         self._stopping = asyncio.Event()
@@ -93,8 +102,7 @@ class Process:
         main.add_done_callback(self._on_end)
 
     async def _until_ready(self, main: asyncio.Task[None]) -> None:
-        is_virtual = isinstance(self.instance.loop, SimLoop)
-        limit_s = LISTEN_WITHIN_VIRTUAL_S if is_virtual else LISTEN_WITHIN_S
+        limit_s = self._limit_s
         either: set[asyncio.Future[None]] = {main, self._ready}
         done, _ = await asyncio.wait(either, timeout=limit_s, return_when=asyncio.FIRST_COMPLETED)
         if not done and not self._is_application:
@@ -116,7 +124,7 @@ class Process:
         result: Any = self._program
         if not self._is_application:
             is_blocking = self._port is None and not inspect.iscoroutinefunction(result)
-            result = await asyncio.to_thread(self._call_blocking) if is_blocking else result()
+            result = await asyncio.to_thread(self._call_blocking) if is_blocking else self._call()
             if inspect.isawaitable(result):
                 result = await result
             if self._port is None or self._ready.done():
@@ -129,6 +137,22 @@ class Process:
         async with started(result) as self.protocol:
             self._ready.set_result(None)
             await self._stopping.wait()
+
+    def _call(self) -> Any:
+        """Call the function on the event loop, which no timeout can interrupt."""
+        deadline = time.monotonic() + self._limit_s
+
+        def sleep(original: Hook, seconds: float) -> None:
+            if asyncio._get_running_loop() and time.monotonic() + seconds > deadline:
+                raise UsageError(f"{self._program!r} does not return. {ON_THE_LOOP}")
+            original(seconds)
+
+        try:
+            with PatchSet({"time: sleep": sleep}, redirect_builtins=True).installed():
+                return self._program()  # type: ignore[call-arg]
+        except RuntimeError as error:
+            error.add_note(ON_THE_LOOP)
+            raise
 
     def _call_blocking(self) -> Any:
         self.instance.main_thread = threading.current_thread()

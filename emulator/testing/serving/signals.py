@@ -74,7 +74,7 @@ def _raise_signal(instance: Instance, _: object, number: int) -> None:
 
 
 def _kill(instance: Instance, original: Hook, pid: int, number: int) -> None:
-    if pid == os.getpid():
+    if pid in (0, os.getpid()):
         _raise_signal(instance, None, number)
     else:
         original(pid, number)

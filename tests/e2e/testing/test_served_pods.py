@@ -114,7 +114,7 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
         return greet
 
     async def check(cluster: Cluster) -> None:
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls, waiting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), forever()
         wrong: list[tuple[Any, dict[str, Any], type[Exception], str]] = [
             (failing, {}, KeyError, "QUEUE"),
             (lambda: None, {}, PodwireError, "exited with code 0 while it started"),
@@ -122,6 +122,8 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
             (web.Application, {}, UsageError, "pass port="),
             (both, {"port": 80}, UsageError, "pass port="),
             (local, {"port": 80}, TimeoutError, "port 80 at 127.0.0.1.*omit port="),
+            (lambda: time.sleep(9999), {"port": 80}, UsageError, "does not return"),
+            (lambda: asyncio.Runner().run(waiting), {"port": 80}, RuntimeError, "web.run_app"),
             (public, {"port": 80, "tls": tls}, UsageError, "tls="),
             (forever, {"kind": "Job"}, UsageError, "kind must be"),
             (forever, {"grace_period": 0.5}, UsageError, "grace_period must be"),
@@ -133,6 +135,7 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
             with pytest.raises(error, match=message):
                 async with cluster.serve(program, name="app", **options):
                     pass
+        waiting.close()
 
     with pytest.warns(ServedCodeWarning):
         simulate(check)
@@ -317,6 +320,36 @@ def test_the_pods_of_a_stateful_set_have_names_and_are_replaced(run: Run) -> Non
         ).items
 
     run(check)
+
+
+def test_a_deleted_pod_runs_until_its_node_learns_of_it() -> None:
+    ticks: dict[str, float] = {}
+
+    async def member() -> None:
+        address = socket.gethostbyname(socket.gethostname())
+        asyncio.get_running_loop().add_signal_handler(
+            signal.SIGTERM, asyncio.get_running_loop().stop
+        )
+        while True:
+            with contextlib.closing(await asyncio.start_server(greet, address, 0)):
+                ticks[address] = time.monotonic()
+            await asyncio.sleep(1)
+
+    async def check(cluster: Cluster) -> None:
+        def running() -> int:
+            return sum(time.monotonic() - each < 2 for each in ticks.values())
+
+        async with cluster.serve(member, name="db", kind="StatefulSet"):
+            node = (await cluster.get("pod/db-0"))["spec"]["nodeName"]
+            await cluster.exec(node, "kubectl", "cordon", node)
+            async with cluster.hang(f"{node}/kubelet"):
+                await cluster._api.client.delete(PODS, "default", "db-0", grace_period_s=0)
+                await asyncio.sleep(10)
+                assert (running(), len(cluster._served)) == (2, 2)
+            await asyncio.sleep(10)
+            assert (running(), len(cluster._served)) == (1, 1)
+
+    simulate(check)
 
 
 def read_account(name: str) -> str | None:
