@@ -27,3 +27,18 @@ def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     code, out = run_pytest(tmp_path, files, "--podwire-explore=3", "-k", "fixed")
     assert code == 0, out
     assert re.search(r"\[fixed\]: 3 runs with [1-9]\d* faults passed", out), out
+
+
+@pytest.mark.timeout(900)
+def test_only_the_planted_operator_acts_after_a_pause(tmp_path: Path) -> None:
+    """A schedule replaces the search, in which the operator's TLS makes each run expensive."""
+    folder = ROOT / "examples/testing/search"
+    files = {each: (folder / each).read_text() for each in ("election.py", "test_election.py")}
+    schedule = tmp_path / "pauses.yaml"
+    schedule.write_text(
+        "[{at: 1s, for: 6s, hang: operator-0}, {at: 8s, for: 6s, hang: operator-1}]"
+    )
+    _, out = run_pytest(tmp_path, files, "--runxfail", f"--podwire-replay={schedule}")
+    assert "1 failed, 1 passed" in out, out
+    assert re.search(r"FAILED .*\[planted\]", out), out
+    assert re.search(r"> +assert terms == sorted\(terms\)", out), out

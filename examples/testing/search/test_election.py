@@ -1,0 +1,28 @@
+"""The fault search finds an operator that keeps acting after it has lost its Lease."""
+
+import asyncio
+import functools
+
+import pytest
+from election import operator
+
+PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"}}
+
+
+@pytest.mark.podwire(time="virtual", explore=200)
+@pytest.mark.parametrize(
+    "checks", [pytest.param(False, id="planted", marks=PLANTED), pytest.param(True, id="fixed")]
+)
+async def test_only_the_current_leader_acts(podwire_cluster, checks):
+    terms = []
+    await podwire_cluster.apply(STATUS)
+    main = functools.partial(operator, terms, checks_expiry=checks)
+    async with podwire_cluster.serve(main, name="operator", replicas=2, kind="StatefulSet"):
+        async with podwire_cluster.chaos():
+            await asyncio.sleep(15)
+        await asyncio.sleep(5)
+
+    status = await podwire_cluster.get("configmap/status")
+    assert status["data"]["leader"] in ("operator-0", "operator-1")
+    assert terms == sorted(terms)
