@@ -257,7 +257,7 @@ class PodWorker:
         assert sandbox is not None, "a container starts in a sandbox"
         annotations = annotations_of(self.pod.obj)
         is_host_program = HOST_PROGRAM in annotations and spec.name == self.pod.containers[0].name
-        make = functools.partial(node.containers.make, self.pod)
+        make: Callable[..., Container] = functools.partial(node.containers.make, self.pod)
         if is_host_program:
             if self.make_host_container is None:
                 return True  # the keeper's offer wakes the worker

@@ -110,7 +110,7 @@ class _NetworkNodes(Machines):
     def client(self) -> RestClient:
         return RestClient(KubeConfig(self.initial_status["controlplane"]["server"]))
 
-    def network(self, api: RestClient, namespace: str, pod: str) -> NoReturn:
+    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> NoReturn:
         _no_kubernetes()
 
     async def injector(self, api: RestClient) -> Injector:
