@@ -248,13 +248,17 @@ class SyncMethods:
         program: Program,
         *,
         name: str,
-        port: int,
+        port: int | None = None,
         node: str = "",
         namespace: str = "default",
         tls: ssl.SSLContext | None = None,
         replicas: int | None = None,
+        kind: Literal["Pod", "Deployment", "StatefulSet"] = "Pod",
+        grace_period: int = 30,
+        pre_stop: int = 0,
+        service_account: str = "",
     ) -> AbstractContextManager[None]:
-        """Serve a Python application as a pod behind a Service during a ``with`` block.  See ``Cluster.serve``."""
+        """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 
     def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
         """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
