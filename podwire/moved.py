@@ -341,6 +341,11 @@ LATER: Final = (
         "emulator.testing.serving.dialing.blocking",
         "emulator.testing.serving.dialing.blocking_sockets",
     ),
+    ("emulator.testing.serving.network.raw", "emulator.testing.serving.network.plain_sockets"),
+    (
+        "emulator.testing.serving.network.virtual_bridge",
+        "emulator.testing.serving.network.socket_pair",
+    ),
     ("emulator.testing.serving.dialing", "emulator.testing.serving.network"),
     ("emulator.testing.serving.pausing", "emulator.testing.serving.thread_pauses"),
     ("emulator.testing.serving.unwinding", "emulator.testing.serving.teardown"),

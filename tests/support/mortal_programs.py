@@ -82,6 +82,18 @@ class Program:
             finally:
                 self.note("finally")
 
+    async def watching(self) -> None:
+        loop, connected = asyncio.get_running_loop(), asyncio.Event()
+        with socket.socket() as sock:
+            sock.setblocking(False)
+            self.note(f"connect: {sock.connect_ex(self.peer)}")
+            loop.add_writer(sock, connected.set)
+            await connected.wait()
+            loop.remove_writer(sock)
+            sock.send(GREETING)
+            loop.add_reader(sock, lambda: self.obey(sock.recv(1), sock.send))
+            await asyncio.Event().wait()
+
     async def deaf_stream(self) -> None:
         _, writer = await asyncio.open_connection(*self.peer)
         writer.transport.pause_reading()  # type: ignore[attr-defined]

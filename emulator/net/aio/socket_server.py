@@ -227,6 +227,7 @@ async def _carry_out(reader: asyncio.StreamReader, pod_writer: asyncio.StreamWri
             elif received.kind is Kind.END:
                 pod_writer.write_eof()
             elif received.kind is Kind.RESET:
+                await asyncio.sleep(0)  # the kernel sends what was written before
                 pod_writer.transport.abort()
             elif received.kind is Kind.KEEPALIVE:
                 cast("StackTransport", pod_writer.transport).keep_alive(*received.value())

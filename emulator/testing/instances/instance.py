@@ -51,6 +51,8 @@ class Instance:
     state: State = State.RUNNING
     # Its open sockets, each with the function that closes it when the instance dies.
     sockets: dict[object, Callable[[], object]] = field(default_factory=dict, repr=False)
+    # The task that opens or closes its most recent listener.
+    last_change: asyncio.Task[None] | None = field(default=None, repr=False)
     # Appends text to the container's log; any thread may call it.
     log: Callable[[str], None] = field(default=lambda text: None, repr=False)
     errors: ErrorLog = field(default_factory=ErrorLog, repr=False)

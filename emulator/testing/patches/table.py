@@ -22,6 +22,8 @@ PYTHON: Final = Library("Python", ", ".join("{}.{}".format(*each) for each in TE
 
 _LOOKUPS: Final = "resolves the names of served code in its pod"
 _CONNECTIONS: Final = "opens the connections of served code in its pod"
+_LISTENS: Final = "opens the listeners of served code in its pod"
+_READINESS: Final = "lets the event loop wait for the sockets of a pod"
 _SOCKET_IO: Final = "waits in virtual time, and rejects sending on another pod's connection"
 _THREADS: Final = "passes the pod and the simulation on to threads"
 _POOLS: Final = "gives each pod separate thread pools"
@@ -42,8 +44,9 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         # While a serve block is open.
         "socket: getaddrinfo gethostbyname gethostbyname_ex gethostbyaddr gethostname": _LOOKUPS,
         "socket.socket: connect connect_ex _real_close getsockname getpeername": _CONNECTIONS,
-        "socket.socket: setsockopt": "ignores TCP options on the Unix sockets of virtual time",
-        "socket.socket: recv recv_into recvfrom recvmsg shutdown": _WAITS,
+        "socket.socket: bind listen accept": _LISTENS,
+        "socket.socket: getsockopt setsockopt": "keeps the options and the error of a pod's socket",
+        "socket.socket: recv recv_into recvfrom recvfrom_into recvmsg shutdown": _WAITS,
         "socket.socket: send sendall sendmsg sendfile": _SOCKET_IO,
         "select: select poll": f"{_WAITS}, and {_PAUSES}",
         "select.epoll: poll": f"{_WAITS}, and {_PAUSES}",
@@ -52,7 +55,9 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: getaddrinfo getnameinfo": _LOOKUPS,
         "asyncio.BaseEventLoop: create_connection start_tls": _CONNECTIONS,
         "asyncio.BaseEventLoop: sock_connect sock_recv sock_recv_into sock_sendall": _CONNECTIONS,
-        "asyncio.BaseEventLoop: create_server create_datagram_endpoint": "listens in the pod",
+        "asyncio.BaseEventLoop: create_server create_datagram_endpoint": _LISTENS,
+        "asyncio.BaseEventLoop: sock_accept connect_accepted_socket": _LISTENS,
+        "asyncio.BaseEventLoop: add_reader add_writer remove_reader remove_writer": _READINESS,
         "asyncio.BaseEventLoop: set_default_executor run_in_executor": _POOLS,
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import signal
+import socket
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -18,6 +19,7 @@ from podwire.emulator.testing.instances.instance import Instance, State, outside
 from podwire.emulator.testing.serving import signals
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
 from podwire.emulator.testing.serving.failures import MAIN_TASK
+from podwire.emulator.testing.serving.network.ports import Port
 from podwire.emulator.testing.serving.network.transports import PodTransport
 from podwire.emulator.testing.serving.process import Process
 from podwire.emulator.testing.serving.teardown import unwind
@@ -295,4 +297,5 @@ class Replica:
         host = None if any(":" in each for each in run.instance.addresses) else "0.0.0.0"
         listen = functools.partial(self._network.create_server, accept, host, self._port or 0)
         server: asyncio.AbstractServer = await self._retrying(listen)
+        run.instance.sockets[Port(socket.SOCK_STREAM, host or "::", self._port or 0)] = lambda: None
         return server

@@ -114,8 +114,8 @@ SERVED = """
 
     async def test_rejection(podwire_cluster):
         def recover():
-            with contextlib.suppress(Exception), socket.socket() as sock:
-                sock.bind(("127.0.0.1", 0))
+            with contextlib.suppress(Exception):
+                socket.getaddrinfo("a.invalid", 80)
         await restart(podwire_cluster, recover)
 
     async def test_exception(podwire_cluster):
@@ -129,7 +129,7 @@ def test_a_search_reports_the_errors_of_served_code(tmp_path: Path) -> None:
     assert "2 failed, 1 passed" in out
     assert out.count("Shrunk to 1 fault") == 2
     assert "AssertionError: two leaders" in out
-    assert "cannot use socket.bind()" in out
+    assert "cannot use a blocking lookup" in out
     assert "passed; served code had 1 distinct error" in out
     assert "KeyError: 'nothing'" in out
 

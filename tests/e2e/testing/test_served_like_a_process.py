@@ -35,6 +35,7 @@ STEPS = {
     "protocol": ("a kill", "x"),
     "thread": ("a kill", "stop a resume kill", "stop a kill", "x"),
     "selecting": ("a kill", "stop a kill"),
+    "watching": ("stop a resume kill", "stop a kill", "x"),
     "deaf_stream": ("a kill",),
     "deaf_thread": ("kill", "a kill"),
     "draining": ("terminate receive a x",),

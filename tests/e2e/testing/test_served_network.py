@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import asyncio
 import contextlib
 import http.client
@@ -193,13 +194,18 @@ def test_a_shared_client_never_crosses_pods(run: Callable[[Check], None]) -> Non
 def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> None:
     async def attempts(listener: socket.socket, pooled: socket.socket) -> None:
         address = listener.getsockname()
-        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.socket() as tcp:
             calls: list[Callable[[], object]] = [
                 lambda: socket.create_connection(address),
                 lambda: socket.getaddrinfo("a.invalid", 80),
                 lambda: gethostbyname("a.invalid"),
                 lambda: udp.sendto(b"?", address),
-                lambda: udp.bind(("127.0.0.1", 0)),
+                lambda: (udp.bind(("127.0.0.1", 0)), udp.recvfrom(1)),
+                lambda: udp.sendto(b"?", address),
+                lambda: udp.connect(address),
+                lambda: _socket.socket.bind(tcp, ("127.0.0.1", 0)),
+                listener.listen,
+                listener.accept,
                 lambda: pooled.sendall(b"?"),
             ]
             for call in calls:

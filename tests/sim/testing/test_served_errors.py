@@ -109,8 +109,8 @@ def time_out() -> None:
 
 
 def swallow_rejection() -> None:
-    with contextlib.suppress(Exception), socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
+    with contextlib.suppress(Exception):
+        socket.getaddrinfo("a.invalid", 80)
 
 
 @pytest.mark.parametrize(("fail", "is_fatal"), [(fail_assertion, True), (time_out, False)])
@@ -148,7 +148,7 @@ def test_only_assertions_and_rejections_count_if_they_are_swallowed() -> None:
         "assertion": gathering(fail_assertion),
         "logged-assertion": gathering(lambda: logging_it(fail_assertion)),
         "pool": gathering(submit),
-        "bind": gathering(swallow_rejection),
+        "lookup": gathering(swallow_rejection),
         "signal": gathering(set_alarm),
     }
     assert errors_of(served) == {name: [True] for name in served} | {"handled": [], "logged": []}

@@ -1,6 +1,6 @@
 """Sends the connections and name lookups of served code through its pod.
 
 ``hooks`` patches the event loop, the socket module and some ``libraries``.  asyncio's sockets
-become ``transports`` in the pod, and ``blocking_sockets`` are bridged to those.  ``guard`` rejects
-what would still reach the host.
+become ``transports`` in the pod, and a ``socket_pair`` joins each of the ``plain_sockets`` to one.
+``guard`` rejects what would still reach the host.
 """

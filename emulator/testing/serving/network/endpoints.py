@@ -12,7 +12,8 @@ from asyncio import sslproto
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.testing.instances.instance import outside_pods
-from podwire.emulator.testing.serving.network.pod import in_kernel
+from podwire.emulator.testing.serving.network.pod import in_kernel, queue_change
+from podwire.emulator.testing.serving.network.ports import Port, check_port
 from podwire.emulator.testing.serving.network.socket_view import SocketView
 from podwire.emulator.testing.serving.network.transports import PodDatagramTransport, PodTransport
 
@@ -45,18 +46,17 @@ def _tls_layer(protocol: Any, options: dict[str, Any], waiter: Any, **role: Any)
     return sslproto.SSLProtocol(loop, protocol, context, waiter, **role)
 
 
-async def start_client(
-    transport: PodTransport, factory: Factory, host: str | None, options: dict[str, Any]
+async def start_protocol(
+    transport: PodTransport, factory: Factory, options: dict[str, Any], **role: Any
 ) -> tuple[Any, Any]:
-    """Start the protocol of a new connection; ``options`` are those of ``create_connection``."""
+    """Start the protocol of a connection; ``options`` are those of ``create_connection``."""
     try:
         protocol = factory()
         if not options.get("ssl"):
             transport.start(protocol)
             return transport, protocol
-        name = host if options.get("server_hostname") is None else options["server_hostname"]
         waiter = asyncio.get_running_loop().create_future()
-        layer = _tls_layer(protocol, options, waiter, server_hostname=name)
+        layer = _tls_layer(protocol, options, waiter, **role)
         secure = layer._app_transport
         transport.start(layer)
         await waiter
@@ -101,38 +101,58 @@ class PodServer(asyncio.AbstractServer):
         self._listeners: list[Any] = []
         self._is_started = bool(options.get("start_serving", True))
         self._backlog: int = options.get("backlog", 100)
-        # Connections that arrived before ``start_serving``.
-        self._waiting: list[PodTransport] = []
+        self.ports: list[Port] = []
+        # Connections that arrived before ``start_serving``; a plain socket accepts them itself.
+        self.waiting: list[PodTransport] = []
+        self.on_waiting: Callable[[], None] = lambda: None
+        self._on_close: Callable[[], None] = lambda: None
         self._closed = asyncio.Event()
 
     async def listen(self, hosts: list[str], port: int) -> None:
         """Listen on each of these addresses."""
         self._instance.sockets[self] = self.close
         try:
-            await in_kernel(self._instance, self._listen, hosts, port)
+            await in_kernel(self._instance, self.open, hosts, port)
+            for view in self.sockets:
+                bound = Port(socket.SOCK_STREAM, *view.getsockname()[:2], v6only=True)
+                self.ports.append(check_port(self._instance, self, bound))
         except BaseException:
             self.close()
             raise
 
-    async def _listen(self, hosts: list[str], port: int) -> None:
+    async def adopt(self, sock: socket.socket, factory: Factory, options: dict[str, Any]) -> None:
+        """Serve the plain socket that this server listens for, and close it in the end."""
+        self._factory, self._options, self._on_close = factory, self._options | options, sock.close
+        self._context = contextvars.copy_context()
+        await in_kernel(self._instance, asyncio.sleep, 0)  # it listens after that
+        if options.get("start_serving", True):
+            await self.start_serving()
+
+    async def open(self, hosts: list[str], port: int) -> None:
+        """Open the listeners in the pod's kernel."""
+
         def accept() -> Any:
             return PodTransport(self._instance, self._context.copy(), self._accepted)
 
         network, given = self._instance.network, self._options.get("family", 0)
         for host in hosts:
             # asyncio sets IPV6_V6ONLY, which a pod's network does for a socket without a host.
-            is_separate = given != socket.AF_INET and _is_any_ipv6(host)
+            is_v6only = self._options.get("v6only", True)
+            is_separate = is_v6only and given != socket.AF_INET and _is_any_ipv6(host)
             family = socket.AF_INET6 if is_separate else given
             listener = await network.create_server(
                 accept, None if is_separate else host, port, family=family, backlog=self._backlog
             )
             self._listeners.append(listener)
             self.sockets += (SocketView(socket.SOCK_STREAM, listener.address),)
+        if self._closed.is_set():
+            self.close()
 
     def _accepted(self, transport: PodTransport) -> None:
         if not self._is_started:
-            if len(self._waiting) < self._backlog:
-                self._waiting.append(transport)
+            if len(self.waiting) < self._backlog and not self._closed.is_set():
+                self.waiting.append(transport)
+                self.on_waiting()
             else:
                 transport.abort()
             return
@@ -158,12 +178,18 @@ class PodServer(asyncio.AbstractServer):
         self.sockets = ()
         for listener in self._listeners:
             outside_pods().run(listener.close)
-        while self._waiting:
-            self._waiting.pop().abort()
+        while self.waiting:
+            self.waiting.pop().abort()
         self._closed.set()
+        self._on_close()
+        queue_change(self._instance, self._until_ports_are_free)
+
+    async def _until_ports_are_free(self) -> None:
+        for listener in self._listeners:
+            await listener.wait_closed()
 
     def _clients(self) -> list[PodTransport]:
-        transports = (each for each in self._instance.sockets if isinstance(each, PodTransport))
+        transports = (each for each in [*self._instance.sockets] if isinstance(each, PodTransport))
         return [each for each in transports if each.on_accept == self._accepted]
 
     def close_clients(self) -> None:
@@ -179,8 +205,8 @@ class PodServer(asyncio.AbstractServer):
     async def start_serving(self) -> None:
         """Start to accept connections."""
         self._is_started = True
-        while self._waiting:
-            self._accepted(self._waiting.pop(0))
+        while self.waiting:
+            self._accepted(self.waiting.pop(0))
 
     async def serve_forever(self) -> None:
         """Serve until the server is closed or the task is cancelled."""

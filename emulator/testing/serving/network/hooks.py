@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from podwire.emulator.testing.serving.network.guard import ENTRANCES, install_guard
 from podwire.emulator.testing.serving.network.libraries import LIBRARIES
 from podwire.emulator.testing.serving.network.loop_hooks import LOOP
+from podwire.emulator.testing.serving.network.plain_sockets import discard_dead_sockets
 from podwire.emulator.testing.serving.network.select_hooks import SELECT
 from podwire.emulator.testing.serving.network.socket_hooks import SOCKETS
 
@@ -32,3 +33,4 @@ def intercepting(api_server: str) -> Generator[None]:
             yield
         finally:
             ENTRANCES.remove(address)
+            discard_dead_sockets()

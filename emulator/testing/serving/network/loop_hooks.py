@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import functools
+import select
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import of_family
-from podwire.emulator.testing.instances.instance import in_pods, outside_pods
+from podwire.emulator.net.aio.stack_transport import error_of
+from podwire.emulator.testing.instances.instance import CURRENT, in_pods, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import endpoints
 from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.plain_sockets import own_socket, plain_socket
 from podwire.emulator.testing.serving.network.pod import (
     address_infos,
     host_text,
@@ -21,16 +25,36 @@ from podwire.emulator.testing.serving.network.pod import (
     resolve,
     unnamed_addresses,
 )
-from podwire.emulator.testing.serving.network.raw import RAW, RawConnection
+from podwire.emulator.testing.serving.network.readiness import SOCKET_METHODS
 from podwire.emulator.testing.serving.network.transports import PodTransport
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
 
 
-def _raw_io(name: str, original: Hook, sock: socket.socket, *args: Any) -> Any:
-    raw = RAW.get(sock) if RAW and isinstance(sock, socket.socket) else None
-    return original(sock, *args) if raw is None else getattr(raw, name)(*args)
+def _socket_io(name: str, original: Hook, sock: socket.socket, *args: Any) -> Any:
+    return (original if plain_socket(sock) is None else SOCKET_METHODS[name])(sock, *args)
+
+
+def _watch(event: int, original: Hook, fd: Any, *call: Any, **named: Any) -> Any:
+    """Add a callback for a descriptor, or without a callback, remove it."""
+    call = (*call, *named.values())
+    if CURRENT.get() is None or (plain := plain_socket(fd)) is None:
+        return original(fd, *call)
+    descriptor = fd if isinstance(fd, int) else fd.fileno()
+    return plain.pair.watch(
+        event, descriptor, functools.partial(call[0], *call[1:]) if call else None
+    )
+
+
+def _take_connection(instance: Instance, sock: socket.socket) -> PodTransport:
+    """Move a connection from a plain socket to asyncio."""
+    sock.setblocking(False)
+    transport = own_socket(instance, sock).pair.detach()
+    sock.close()
+    if transport is None:
+        raise error_of(errno.ENOTCONN)
+    return transport
 
 
 def _start_tls(original: Hook, transport: Any, *args: Any, **options: Any) -> Any:
@@ -67,8 +91,7 @@ async def _sock_connect(
     elif sock.type != socket.SOCK_STREAM:
         raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
     else:
-        transport = await endpoints.connect(instance, address[0], address[1], family=sock.family)
-        RAW[sock] = RawConnection(transport)
+        await own_socket(instance, sock).sock_connect(sock, address)
 
 
 async def _create_connection(
@@ -80,9 +103,8 @@ async def _create_connection(
     **options: Any,
 ) -> Any:
     sock = options.get("sock")
-    if sock is not None and sock in RAW:
-        transport = RAW.pop(sock).transport
-        sock.close()
+    if sock is not None and plain_socket(sock) is not None:
+        transport = _take_connection(instance, sock)
     elif is_entrance((host, port) if sock is None else sock.getpeername()):
         return await _on_host(original(protocol_factory, host, port, **options))
     elif sock is not None:
@@ -95,7 +117,19 @@ async def _create_connection(
         transport = await endpoints.connect(
             instance, host, port_number(port), local, family=options.get("family", 0)
         )
-    return await endpoints.start_client(transport, protocol_factory, host, options)
+    name = host if options.get("server_hostname") is None else options["server_hostname"]
+    return await endpoints.start_protocol(
+        transport, protocol_factory, options, server_hostname=name
+    )
+
+
+async def _connect_accepted_socket(
+    instance: Instance, original: Hook, protocol_factory: Any, sock: socket.socket, **options: Any
+) -> Any:
+    if plain_socket(sock) is None:
+        return await original(protocol_factory, sock, **options)
+    transport = _take_connection(instance, sock)
+    return await endpoints.start_protocol(transport, protocol_factory, options, server_side=True)
 
 
 async def _create_server(
@@ -107,9 +141,14 @@ async def _create_server(
     **options: Any,
 ) -> Any:
     if (sock := options.get("sock")) is not None:
-        if is_internet(sock):
-            raise rejected(instance, "a listening socket of the host", "pass a host and a port")
-        return await original(protocol_factory, host, port, **options)
+        if not is_internet(sock):
+            return await original(protocol_factory, host, port, **options)
+        plain = own_socket(instance, sock)
+        adopted = plain.listen(sock)
+        await adopted.adopt(sock, protocol_factory, options)
+        if error := plain.take_error():
+            raise error
+        return adopted
     family = options.get("family", 0)
     hosts = [host] if isinstance(host, str) else list(host or ())
     if not host:
@@ -129,7 +168,15 @@ async def _create_datagram_endpoint(
 ) -> Any:
     sock = options.get("sock")
     if sock is not None and is_internet(sock):
-        raise rejected(instance, "a plain UDP socket", "pass local_addr or remote_addr")
+        if sock.type != socket.SOCK_DGRAM:
+            raise ValueError(f"A UDP Socket was expected, got {sock!r}")
+        if not (plain := own_socket(instance, sock)).ports:
+            sock.bind(("", 0))
+        opened = await endpoints.open_datagram(
+            instance, protocol_factory, plain.sockname, None, sock.family
+        )
+        opened[0].on_close = sock.close
+        return opened
     if sock is not None or options.get("family") == socket.AF_UNIX:
         return await original(protocol_factory, local_addr, remote_addr, **options)
     return await endpoints.open_datagram(
@@ -145,9 +192,15 @@ LOOP: Final = PatchSet(
         "asyncio.BaseEventLoop: create_connection": in_pods(_create_connection),
         "asyncio.BaseEventLoop: create_server": in_pods(_create_server),
         "asyncio.BaseEventLoop: create_datagram_endpoint": in_pods(_create_datagram_endpoint),
-        "asyncio.BaseEventLoop: sock_recv": functools.partial(_raw_io, "sock_recv"),
-        "asyncio.BaseEventLoop: sock_recv_into": functools.partial(_raw_io, "sock_recv_into"),
-        "asyncio.BaseEventLoop: sock_sendall": functools.partial(_raw_io, "sock_sendall"),
+        "asyncio.BaseEventLoop: connect_accepted_socket": in_pods(_connect_accepted_socket),
+        "asyncio.BaseEventLoop: add_reader remove_reader": functools.partial(_watch, select.POLLIN),
+        "asyncio.BaseEventLoop: add_writer remove_writer": functools.partial(
+            _watch, select.POLLOUT
+        ),
+        "asyncio.BaseEventLoop: sock_accept": functools.partial(_socket_io, "sock_accept"),
+        "asyncio.BaseEventLoop: sock_recv": functools.partial(_socket_io, "sock_recv"),
+        "asyncio.BaseEventLoop: sock_recv_into": functools.partial(_socket_io, "sock_recv_into"),
+        "asyncio.BaseEventLoop: sock_sendall": functools.partial(_socket_io, "sock_sendall"),
         "asyncio.BaseEventLoop: start_tls": _start_tls,
     }
 )

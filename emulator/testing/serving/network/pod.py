@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
 import socket
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -11,7 +12,6 @@ from podwire.emulator.testing.instances.instance import Killed, State, outside_p
 from podwire.emulator.testing.serving.thread_pauses import pause_if_stopped
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Callable, Coroutine
 
     from podwire.emulator.testing.instances.instance import Instance
@@ -28,11 +28,33 @@ async def in_kernel(
     """Await a function of the pod's network, which keeps running while the pod is frozen."""
     check_alive(instance)
     try:
-        return await kernel_task(instance, function(*args))
+        return await kernel_task(instance, _after_changes(instance, function, *args))
     except (OSError, PodwireError):
         if instance.check_container is not None:
             await kernel_task(instance, instance.check_container())
         raise
+
+
+async def _after_changes(
+    instance: Instance, function: Callable[..., Coroutine[Any, Any, T]], *args: Any
+) -> T:
+    if (last := instance.last_change) is not None and not last.done():
+        await asyncio.wait({last})
+    return await function(*args)
+
+
+def queue_change(
+    instance: Instance, function: Callable[..., Coroutine[Any, Any, None]], *args: Any
+) -> None:
+    """Open or close a listener for a caller that cannot wait; later socket calls wait for it."""
+
+    async def change(previous: asyncio.Task[None] | None) -> None:
+        if previous is not None:
+            await asyncio.wait({previous})
+        await function(*args)
+
+    if instance.state is not State.DEAD and not instance.loop.is_closed():
+        instance.last_change = kernel_task(instance, change(instance.last_change))
 
 
 def kernel_task(instance: Instance, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

@@ -8,24 +8,30 @@ import socket
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.aio.stack_transport import error_of
 from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import blocking_sockets
-from podwire.emulator.testing.serving.network.blocking_sockets import BRIDGES, inode
 from podwire.emulator.testing.serving.network.errors import crossed
 from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.plain_sockets import (
+    PLAIN_SOCKETS,
+    own_socket,
+    plain_socket,
+)
 from podwire.emulator.testing.serving.network.pod import (
+    PROTOCOLS,
     address_infos,
     host_text,
     lookup_name,
     unnamed_addresses,
 )
-from podwire.emulator.testing.serving.network.raw import RAW
-from podwire.emulator.testing.serving.thread_pauses import between_pauses
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
-    from podwire.emulator.testing.serving.network.virtual_bridge import VirtualBridge
+
+# The pair's descriptor implements these itself, in real time.
+TIMEOUT_OPTIONS: Final = (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO)
 
 
 def _getaddrinfo(instance: Instance, _: Hook, *args: Any, **options: Any) -> Any:
@@ -65,7 +71,25 @@ def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
     instance = CURRENT.get()
     if instance is None or not is_internet(sock) or sock.type != socket.SOCK_STREAM:
         return None
-    return None if is_entrance(address) else instance
+    return None if is_entrance(address) and plain_socket(sock) is None else instance
+
+
+def _bind(instance: Instance, original: Hook, sock: socket.socket, address: Any) -> None:
+    if is_internet(sock) and sock.type in PROTOCOLS and isinstance(address, tuple):
+        own_socket(instance, sock).bind(sock, address)
+    else:
+        original(sock, address)
+
+
+def _listen(instance: Instance, original: Hook, sock: socket.socket, *backlog: int) -> None:
+    if is_internet(sock):
+        own_socket(instance, sock).listen(sock)
+    else:
+        original(sock, *backlog)
+
+
+def _accept(instance: Instance, original: Hook, sock: socket.socket) -> Any:
+    return own_socket(instance, sock).accept(sock) if is_internet(sock) else original(sock)
 
 
 def _connect(original: Hook, sock: socket.socket, address: Any) -> None:
@@ -73,7 +97,7 @@ def _connect(original: Hook, sock: socket.socket, address: Any) -> None:
         original(sock, address)
         return
     try:
-        blocking_sockets.connect(instance, sock, host_text(address[0]) or "localhost", address[1])
+        own_socket(instance, sock).connect(sock, address)
     except UsageError:
         sock.close()  # callers close it only after an OSError
         raise
@@ -92,34 +116,21 @@ def _connect_ex(original: Hook, sock: socket.socket, address: Any) -> Any:
 
 
 def _close(original: Hook, sock: socket.socket, *args: Any) -> None:
-    if RAW and (raw := RAW.pop(sock, None)) is not None:
-        raw.transport.close()
-    bridge = BRIDGES.pop(inode(sock), None) if BRIDGES else None
+    plain = plain_socket(sock)
     original(sock, *args)
-    if bridge is not None and bridge.virtual is not None:
-        bridge.virtual.wake(is_closed=True)
+    if plain is not None:
+        plain.check_closed()
 
 
-def _virtual(sock: socket.socket) -> VirtualBridge | None:
-    bridge = BRIDGES.get(inode(sock)) if BRIDGES else None
-    return None if bridge is None else bridge.virtual
-
-
-def _in_real_time(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
-    if BRIDGES and inode(sock) in BRIDGES:
-        return between_pauses(original, sock, *args, **options)
-    return original(sock, *args, **options)
-
-
-def _in_virtual_time(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
-    if (virtual := _virtual(sock)) is None:
-        return _in_real_time(original, sock, *args, **options)
-    return virtual.call(functools.partial(original, **options), sock, *args)
+def _call(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
+    if (plain := plain_socket(sock)) is None:
+        return original(sock, *args, **options)
+    return plain.call(functools.partial(original, **options), sock, *args)
 
 
 def _sendall(original: Hook, sock: socket.socket, data: Any, *flags: int) -> None:
-    if _virtual(sock) is None:
-        _in_real_time(original, sock, data, *flags)
+    if plain_socket(sock) is None:
+        original(sock, data, *flags)
         return
     rest = memoryview(data).cast("B")
     while rest:
@@ -127,23 +138,39 @@ def _sendall(original: Hook, sock: socket.socket, data: Any, *flags: int) -> Non
 
 
 def _sendfile(original: Hook, sock: Any, *args: Any, **options: Any) -> Any:
-    if _virtual(sock) is None:
+    if plain_socket(sock) is None:
         return original(sock, *args, **options)
     return sock._sendfile_use_send(*args, **options)
 
 
-def _setsockopt(original: Hook, sock: socket.socket, level: int, *args: Any) -> None:
-    # A Unix socket has no TCP options.
-    if level == socket.SOL_SOCKET or _virtual(sock) is None:
-        original(sock, level, *args)
+def _setsockopt(original: Hook, sock: socket.socket, level: int, option: int, *value: Any) -> None:
+    if (plain := plain_socket(sock)) is not None:
+        plain.set_option(level, option, value[0])
+    if plain is None or (level == socket.SOL_SOCKET and option in TIMEOUT_OPTIONS):
+        original(sock, level, option, *value)
 
 
-def _address(name: str, original: Hook, sock: socket.socket) -> Any:
-    if RAW and (raw := RAW.get(sock)) is not None:
-        return raw.transport.get_extra_info(name)
-    if BRIDGES and (bridge := BRIDGES.get(inode(sock))) is not None:
-        return getattr(bridge, name)
-    return original(sock)
+def _getsockopt(original: Hook, sock: socket.socket, level: int, option: int, *size: int) -> Any:
+    if (plain := plain_socket(sock)) is None:
+        return original(sock, level, option, *size)
+    if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
+        number = getattr(error, "errno", None) or -1 if (error := plain.take_error()) else 0
+        return errno.EHOSTUNREACH if number < 0 else number  # as for a name that has no address
+    if (level, option) not in plain.options and level == socket.SOL_SOCKET:
+        return original(sock, level, option, *size)
+    return plain.options.get((level, option), bytes(*size) if size else 0)
+
+
+def _getsockname(original: Hook, sock: socket.socket) -> Any:
+    return original(sock) if (plain := plain_socket(sock)) is None else plain.sockname
+
+
+def _getpeername(original: Hook, sock: socket.socket) -> Any:
+    if (plain := plain_socket(sock)) is None:
+        return original(sock)
+    if plain.peername is None or not plain.pair.is_open:
+        raise error_of(errno.ENOTCONN)
+    return plain.peername
 
 
 def _send(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
@@ -155,15 +182,15 @@ def _send(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> An
 def is_foreign(sock: object) -> bool:
     """Whether the calling code may not send on a socket: another pod or the test connected it."""
     user = CURRENT.get()
-    if (user is None and not BRIDGES) or not isinstance(sock, socket.socket):
+    if (user is None and not PLAIN_SOCKETS) or not isinstance(sock, socket.socket):
         return False
     owner = _owner(sock)
     return owner is not user and (owner is not None or (is_internet(sock) and _reaches_host(sock)))
 
 
 def _owner(sock: socket.socket) -> Instance | None:
-    bridge = BRIDGES.get(inode(sock))
-    return None if bridge is None else bridge.instance
+    plain = plain_socket(sock)
+    return None if plain is None else plain.instance
 
 
 def _reaches_host(sock: socket.socket) -> bool:
@@ -180,18 +207,22 @@ SOCKETS: Final = PatchSet(
         "socket: gethostbyname_ex": in_pods(_gethostbyname_ex),
         "socket: gethostbyaddr": in_pods(_gethostbyaddr),
         "socket: gethostname": in_pods(lambda instance, _: instance.pod),
+        "socket.socket: bind": in_pods(_bind),
+        "socket.socket: listen": in_pods(_listen),
+        "socket.socket: accept": in_pods(_accept),
         "socket.socket: connect": _connect,
         "socket.socket: connect_ex": _connect_ex,
         "socket.socket: _real_close": _close,
-        "socket.socket: getsockname": functools.partial(_address, "sockname"),
-        "socket.socket: getpeername": functools.partial(_address, "peername"),
-        "socket.socket: recv recv_into recvfrom recvmsg send sendmsg shutdown": _in_virtual_time,
+        "socket.socket: getsockname": _getsockname,
+        "socket.socket: getpeername": _getpeername,
+        "socket.socket: recv recv_into recvfrom recvfrom_into recvmsg": _call,
+        "socket.socket: send sendmsg shutdown": _call,
         "socket.socket: sendall": _sendall,
         "socket.socket: sendfile": _sendfile,
         "socket.socket: setsockopt": _setsockopt,
+        "socket.socket: getsockopt": _getsockopt,
         "socket.socket: send sendall sendmsg sendfile": _send,
-        "ssl.SSLSocket: read write send do_handshake unwrap": _in_virtual_time,
+        "ssl.SSLSocket: read write send do_handshake unwrap": _call,
         "ssl.SSLSocket: send write": _send,
     },
-    prepare=BRIDGES.clear,  # of sockets that outlived the previous hooks
 )

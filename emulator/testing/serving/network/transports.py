@@ -25,6 +25,7 @@ from podwire.emulator.testing.serving.network.pod import (
     known_addresses,
     resolve,
 )
+from podwire.emulator.testing.serving.network.ports import Port
 from podwire.emulator.testing.serving.network.socket_view import SocketView
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class _Boundary(asyncio.BaseTransport):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._inner = transport
         self._info = {name: transport.get_extra_info(name) for name in ("sockname", "peername")}
-        self._instance.sockets[self] = self._kill
+        self._instance.sockets[self] = self.release
         if self._is_closing or self._instance.state is State.DEAD:
             self.abort()
 
@@ -145,8 +146,8 @@ class _Boundary(asyncio.BaseTransport):
         self._stop_reading()
         self._call("abort")
 
-    def _kill(self) -> None:
-        """Close the socket because the program has exited."""
+    def release(self) -> None:
+        """Close the socket because the program has exited or closed its descriptor."""
         if not self._is_closing:
             self.abort()
 
@@ -180,7 +181,7 @@ class PodTransport(_Boundary, asyncio.Transport):
         self._is_full = False
         self._is_writing_paused = False
         self._has_paused_protocol = False
-        # Called when the program dies, if another buffer lies between it and this transport: it
+        # Called by ``release``, if another buffer lies between it and this transport: it
         # writes what the program has sent, and returns whether that buffer has unread input.
         self.drain: Callable[[], bool] = lambda: False
 
@@ -262,20 +263,45 @@ class PodTransport(_Boundary, asyncio.Transport):
     def close(self) -> None:
         linger = self._info["socket"].getsockopt(socket.SOL_SOCKET, socket.SO_LINGER)
         if linger == LINGER.pack(1, 0):
-            self.abort()
+            self._reset()
         else:
-            super().close()
+            self.finish()
 
-    def _kill(self) -> None:
+    def abort(self) -> None:
+        """Close the descriptor, as asyncio does: the kernel still sends what it has been given."""
+        if self._protocol is None or self.get_write_buffer_size():
+            self._force_close(None)
+        else:
+            self.release()
+
+    def finish(self) -> None:
+        """Close the connection regardless of SO_LINGER."""
+        super().close()
+
+    def release(self) -> None:
         """End the connection as Linux does: with FIN, or with RST if input is unread."""
         if self._is_closing:
             return
         is_unaccepted = self.on_accept is not None and self._protocol is None
         has_unread = self._instance.context().run(self.drain) or self._unread_bytes
-        if has_unread or is_unaccepted or self._instance.resets_connections:
-            self.abort()
+        if is_unaccepted or self._instance.resets_connections:
+            self._force_close(None)
+        elif has_unread:
+            self._reset()
         else:
             self.close()
+
+    def _reset(self) -> None:
+        """Abort after the kernel's next turn, in which it sends what was written."""
+        self._stop_reading()
+        self._instance.loop.call_soon(self._force_close, None, context=outside_pods())
+
+    def stop(self, unread: Bytes, *, has_eof: bool) -> None:
+        """Disconnect the protocol, and keep the input that it has not used for the next one."""
+        self._protocol, self._has_paused_protocol, self._is_reading = None, False, True
+        self._is_closing, self.drain = False, lambda: False
+        self._inbox.extendleft([b""] * has_eof + [bytes(unread)] * bool(unread))
+        self._unread_bytes += len(unread)
 
     def is_reading(self) -> bool:
         return self._is_reading and not self._is_closing
@@ -322,11 +348,19 @@ class PodDatagramTransport(_Boundary, asyncio.DatagramTransport):
     def __init__(self, instance: Instance) -> None:
         super().__init__(instance)
         self._lookups: set[asyncio.Task[None]] = set()
+        self.ports: tuple[Port, ...] = ()
+        # Closes the socket object that the program has passed to the event loop.
+        self.on_close: Callable[[], None] = lambda: None
+
+    def _stop_reading(self) -> None:
+        super()._stop_reading()
+        self.on_close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         local, peer = self._info["sockname"], self._info["peername"]
         self._info["socket"] = SocketView(socket.SOCK_DGRAM, local, peer)
+        self.ports = (Port(socket.SOCK_DGRAM, *local[:2]),)
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
         self._receive("datagram_received", data, address)

@@ -1,0 +1,331 @@
+"""The state of a ``socket.socket`` that served code has bound, connected or accepted.
+
+Its descriptor belongs to a ``SocketPair``.  A listener receives one byte there for each connection
+that it can accept, and a connecting socket becomes writable when the attempt has ended.
+"""
+
+from __future__ import annotations
+
+import _socket
+import asyncio
+import contextlib
+import errno
+import functools
+import os
+import socket
+import ssl
+import threading
+import weakref
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.aio.stack_transport import error_of
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.testing.instances.instance import State
+from podwire.emulator.testing.serving.network import blocking_sockets, endpoints
+from podwire.emulator.testing.serving.network.errors import rejected
+from podwire.emulator.testing.serving.network.pod import check_alive, host_text, queue_change
+from podwire.emulator.testing.serving.network.ports import Port, check_port
+from podwire.emulator.testing.serving.network.socket_pair import SocketPair, inode
+from podwire.emulator.testing.serving.network.transports import KEEPALIVE, PodTransport
+from podwire.emulator.testing.serving.thread_pauses import between_pauses
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.instances.instance import Instance
+
+# The oldest records are dropped above this number; sockets that are never closed leave one.
+MAX_SOCKETS: Final = 65536
+# Linux's somaxconn.  A smaller backlog would reset connections, which Linux only delays.
+BACKLOG: Final = 4096
+WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+REUSEADDR: Final = (socket.SOL_SOCKET, socket.SO_REUSEADDR)
+REUSEPORT: Final = (socket.SOL_SOCKET, socket.SO_REUSEPORT)
+LINGER: Final = (socket.SOL_SOCKET, socket.SO_LINGER)
+V6ONLY: Final = (socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
+KEEPALIVE_OPTIONS: Final = (
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE),
+    *((socket.IPPROTO_TCP, each) for each in KEEPALIVE),
+)
+
+# By inode.
+PLAIN_SOCKETS: Final[dict[int, PlainSocket]] = {}
+_BINDING: Final = threading.Lock()
+
+
+def plain_socket(file: Any) -> PlainSocket | None:
+    """Return the state of a socket or a descriptor, if it is in a pod."""
+    if not PLAIN_SOCKETS or not (isinstance(file, int) or hasattr(file, "fileno")):
+        return None
+    return PLAIN_SOCKETS.get(inode(file if isinstance(file, int) else file.fileno()))
+
+
+def own_socket(instance: Instance, sock: socket.socket) -> PlainSocket:
+    """Return the state of a socket of an instance; a new socket is moved into its pod."""
+    plain = plain_socket(sock)
+    if plain is None and not sock.getsockname()[1]:
+        return PlainSocket(instance, sock)
+    if plain is None or plain.instance is not instance:
+        what = f"the socket {sock.getsockname()!r}, which was opened outside its container"
+        raise rejected(instance, what, "create it in served code")
+    return plain
+
+
+def discard_dead_sockets() -> None:
+    """Close the sockets that dead programs have left open, without a ResourceWarning.
+
+    The number stays in use while the object exists: libraries keep both in process-wide tables.
+    """
+    for key, plain in list(PLAIN_SOCKETS.items()):
+        if plain.instance.state is State.DEAD:
+            PLAIN_SOCKETS.pop(key, None)
+            sock = plain.reference()
+            if sock is not None and sock.fileno() >= 0:
+                weakref.finalize(sock, os.close, sock.detach())
+
+
+class PlainSocket:
+    """Moves an unbound socket into a pod; any thread may call its methods."""
+
+    def __init__(self, instance: Instance, sock: socket.socket) -> None:
+        check_alive(instance)
+        self.instance = instance
+        self.sockname: Any = sock.getsockname()
+        self.peername: Any = None
+        self.ports: tuple[Port, ...] = ()
+        self.server: endpoints.PodServer | None = None
+        self.options: dict[tuple[int, int], Any] = {
+            (socket.SOL_SOCKET, socket.SO_TYPE): sock.type,
+            (socket.SOL_SOCKET, socket.SO_DOMAIN): sock.family,
+            LINGER: sock.getsockopt(*LINGER, 8),
+        }
+        earlier = [REUSEADDR, REUSEPORT, *([V6ONLY] if sock.family == socket.AF_INET6 else [])]
+        if sock.type == socket.SOCK_STREAM and sock.getsockopt(*KEEPALIVE_OPTIONS[0]):
+            earlier += KEEPALIVE_OPTIONS
+        self.options |= {option: sock.getsockopt(*option) for option in earlier}
+        self._connecting: asyncio.Task[None] | None = None
+        self._is_connecting = False
+        self._attach(sock)
+        self._follow(sock)
+
+    def _follow(self, sock: socket.socket) -> None:
+        # The garbage collector closes a socket without a call of its methods.
+        self.reference: Callable[[], socket.socket | None]
+        self.reference = weakref.ref(sock, lambda _: self.check_closed())
+
+    def _kill(self) -> None:
+        sock = self.reference()
+        self.reference = lambda: sock  # until ``discard_dead_sockets``
+        self.pair.kill()
+
+    def _attach(self, sock: socket.socket) -> None:
+        self.pair = SocketPair(self.instance, sock, self._on_end)
+        self.instance.sockets[self] = self._kill
+        PLAIN_SOCKETS[self.pair.inode] = self
+        if len(PLAIN_SOCKETS) > MAX_SOCKETS:
+            PLAIN_SOCKETS.pop(next(iter(PLAIN_SOCKETS)), None)
+
+    def check_closed(self) -> None:
+        """Free the socket's port, unless another descriptor keeps the socket open."""
+        if self.pair.check_closed():
+            PLAIN_SOCKETS.pop(self.pair.inode, None)
+            self.ports = ()
+
+    def _on_end(self) -> None:
+        self.instance.sockets.pop(self, None)
+        if self._connecting is not None:
+            self._connecting.cancel()
+        if self.server is not None:
+            self.server.close()
+
+    def set_option(self, level: int, option: int, value: Any) -> None:
+        """Store an option, and pass it on to the connection."""
+        self.options[level, option] = value
+        if (transport := self.pair.transport) is not None:
+            self.pair.soon(transport.get_extra_info("socket").setsockopt, level, option, value)
+
+    def take_error(self) -> Exception | None:
+        """Return the pending error, which Linux reports only once."""
+        error, self.pair.error = self.pair.error, None
+        return error
+
+    # -- listening ---------------------------------------------------------------------------------
+
+    def bind(self, sock: socket.socket, address: Any) -> None:
+        """Reserve an address in the pod."""
+        if self.ports or self.peername or self._is_connecting:
+            raise error_of(errno.EINVAL)
+        if not 0 <= address[1] <= 0xFFFF:
+            raise OverflowError("bind(): port must be 0-65535.")
+        found = socket.getaddrinfo(address[0] or None, 0, sock.family, flags=socket.AI_PASSIVE)
+        options = (bool(self.options.get(each)) for each in (V6ONLY, REUSEADDR))
+        self._reserve(Port(sock.type, str(found[0][4][0]), address[1], *options))
+        if sock.type != socket.SOCK_STREAM:  # readable, so that its user meets the rejection
+            self.pair.soon(self.pair.data_received, b"\0")
+
+    def _reserve(self, port: Port) -> None:
+        try:
+            with _BINDING:
+                self.ports = (port := check_port(self.instance, self, port),)
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE and self.options[REUSEPORT]:
+                what = f"SO_REUSEPORT to share port {port.number}"
+                raise rejected(self.instance, what, "use one socket") from None
+            raise
+        self.sockname = (port.host, port.number, *self.sockname[2:])
+
+    def listen(self, sock: socket.socket) -> endpoints.PodServer:
+        """Start to listen; the pod's kernel follows before the next socket is opened."""
+        if sock.type != socket.SOCK_STREAM:
+            raise error_of(errno.EOPNOTSUPP)
+        if self.peername or self._is_connecting:
+            raise error_of(errno.EINVAL)
+        if self.server is None:
+            if not self.ports:
+                self.bind(sock, ("", 0))
+            self._reserve(port := self.ports[0]._replace(is_shared=False))
+            options = {"start_serving": False, "backlog": BACKLOG, "v6only": port.v6only}
+            self.server = endpoints.PodServer(self.instance, asyncio.Protocol, options)
+            self.server.on_waiting = functools.partial(self.pair.data_received, b"\0")
+            self.options[socket.SOL_SOCKET, socket.SO_ACCEPTCONN] = 1
+            self.pair.soon(queue_change, self.instance, self._listen, self.server, port)
+        return self.server
+
+    async def _listen(self, server: endpoints.PodServer, port: Port) -> None:
+        try:
+            await server.open([port.host], port.number)
+        except (OSError, PodwireError) as error:
+            # Not an OSError, after which servers call ``accept`` again.
+            where = f"{join_host_port(port.host, port.number)} in pod/{self.instance.pod}"
+            self.pair.end(PodwireError(f"cannot listen on {where}: {error}"))
+
+    def accept(self, sock: socket.socket) -> tuple[socket.socket, Any]:
+        """Return the next connection and its peer's address."""
+        if self.server is None or not self._call(_read_byte, sock):
+            raise self.take_error() or error_of(errno.EINVAL)
+        try:
+            transport = self.server.waiting.pop(0)
+        except IndexError:  # the listener has been closed since
+            raise error_of(errno.EINVAL) from None
+        connection = socket.socket(sock.family, sock.type, sock.proto)
+        accepted = PlainSocket(self.instance, connection)
+        accepted.options[LINGER] = self.options[LINGER]
+        accepted._start(transport)
+        return connection, accepted.peername
+
+    # -- connecting --------------------------------------------------------------------------------
+
+    def connect(self, sock: socket.socket, address: Any) -> None:
+        """Connect within the socket's timeout, or else begin to connect."""
+        if sock.gettimeout() != 0:
+            what = f"a blocking connection to {join_host_port(host_text(address[0]), address[1])}"
+            dial = functools.partial(self.sock_connect, sock, address)
+            between_pauses(blocking_sockets.wait, self.instance, what, dial, sock.gettimeout())
+            return
+        self._prepare(sock, address)
+        self.pair.block_writing()
+        self.instance.loop.call_soon_threadsafe(self._begin, sock.family, address)
+        raise error_of(errno.EINPROGRESS)
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        """Connect on the event loop."""
+        self._prepare(sock, address)
+        await self._dial(sock.family, address)
+
+    def _prepare(self, sock: socket.socket, address: Any) -> None:
+        if self._is_connecting:
+            raise error_of(errno.EALREADY)
+        if self.peername or self.server:
+            raise error_of(errno.EISCONN)
+        if error := self.take_error():
+            raise error
+        if not 0 <= address[1] <= 0xFFFF:
+            raise OverflowError("connect(): port must be 0-65535.")
+        if not self.pair.is_open:  # an earlier attempt has failed
+            PLAIN_SOCKETS.pop(self.pair.inode, None)
+            self._attach(sock)
+        self._is_connecting = True
+
+    def _begin(self, family: int, address: Any) -> None:
+        async def attempt() -> None:
+            try:
+                await self._dial(family, address)
+            except (OSError, PodwireError) as error:
+                self.pair.end(error)
+
+        if self.pair.is_open:
+            self._connecting = self.instance.loop.create_task(attempt(), name="pod.connect")
+
+    async def _dial(self, family: int, address: Any) -> None:
+        host, local = host_text(address[0]) or "localhost", self.sockname if self.ports else None
+        try:
+            self._start(
+                await endpoints.connect(self.instance, host, address[1], local, family=family)
+            )
+        finally:
+            self._is_connecting, self._connecting = False, None
+
+    def _start(self, transport: PodTransport) -> None:
+        self.sockname, self.peername = map(transport.get_extra_info, ("sockname", "peername"))
+        if asyncio._get_running_loop() is self.instance.loop:
+            self.pair.start(transport, self.options)
+        else:
+            self.pair.soon(self.pair.start, transport, self.options)
+
+    # -- sending and receiving ---------------------------------------------------------------------
+
+    def call(self, function: Callable[..., Any], sock: socket.socket, *args: Any) -> Any:
+        """Call a method of the socket, and raise the connection's errors instead of the pair's."""
+        name = getattr(function, "func", function).__name__
+        if sock.type != socket.SOCK_STREAM:
+            raise rejected(self.instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
+        if self.reference() is not sock:  # TLS moves the descriptor to another object
+            self._follow(sock)
+        is_unconnected = self.pair.is_open and not (self.peername or self._is_connecting)
+        if name != "shutdown" and is_unconnected:
+            raise error_of(errno.EPIPE if "send" in name else errno.ENOTCONN)
+        if name == "shutdown" and (not self.pair.is_open or (is_unconnected and not self.server)):
+            raise error_of(errno.ENOTCONN)
+        try:
+            result = self._call(function, sock, *args)
+        except (*WOULD_BLOCK, TimeoutError):
+            raise
+        except OSError as error:
+            if self.pair.error is None and error.errno == errno.ECONNRESET:  # only the pair's
+                return self.call(function, sock, *args)
+            raise self.take_error() or error from None
+        is_empty = (result[0] if isinstance(result, tuple) else result) in (b"", 0)
+        if is_empty and not self.pair.has_eof and (pending := self.take_error()):
+            raise pending
+        return result
+
+    def _call(self, function: Callable[..., Any], sock: socket.socket, *args: Any) -> Any:
+        """Wait while the call would block: in the kernel, or else so that virtual time advances."""
+        loop, timeout = self.instance.loop, sock.gettimeout()
+        is_on_loop = asyncio._get_running_loop() is loop
+        deadline = loop.time() + (timeout or 0)
+        try:
+            if timeout == 0 or not (is_on_loop or isinstance(loop, SimLoop)):
+                return between_pauses(function, sock, *args)
+            while True:
+                self.pair.changed.clear()
+                sock.settimeout(0)
+                try:
+                    with contextlib.suppress(*WOULD_BLOCK):
+                        return function(sock, *args)
+                finally:
+                    sock.settimeout(timeout)
+                if is_on_loop:
+                    what = "a blocking socket on the event loop's thread"
+                    raise rejected(self.instance, what, "call it in a thread")
+                self.pair.wake()  # a TLS call may have sent something
+                if not self.pair.changed.wait(timeout and deadline - loop.time()):
+                    raise TimeoutError("timed out")
+        finally:
+            self.pair.wake()
+
+
+def _read_byte(sock: socket.socket) -> bytes:
+    return _socket.socket.recv(sock, 1)

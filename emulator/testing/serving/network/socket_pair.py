@@ -1,0 +1,249 @@
+"""Gives a plain socket of served code a real descriptor that is not on the host's network.
+
+The descriptor becomes one end of a Unix socket pair, so that TLS, ``select`` and timeouts work as
+usual.  The event loop copies data between the other end and a connection in the pod.  A pair
+delivers data synchronously, which keeps virtual time repeatable.
+"""
+
+from __future__ import annotations
+
+import _socket
+import asyncio
+import contextlib
+import fcntl
+import os
+import select
+import socket
+import termios
+import threading
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.testing.instances.instance import outside_pods
+from podwire.emulator.testing.serving.network.readiness import Watch, poll
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.serving.network.transports import PodTransport
+
+CHUNK_BYTES: Final = 64 * 1024
+
+
+def inode(descriptor: int) -> int:
+    """Identify the kernel's socket, which TLS may move to another object; 0 if it is closed."""
+    try:
+        return os.fstat(descriptor).st_ino
+    except OSError:
+        return 0
+
+
+class SocketPair(asyncio.Protocol):
+    """Takes over the descriptor of ``sock``, and holds the far end of the pair."""
+
+    def __init__(self, instance: Instance, sock: socket.socket, on_end: Callable[[], None]) -> None:
+        near, self._far = _socket.socketpair()
+        with contextlib.closing(near):
+            near.setblocking(sock.gettimeout() is None)
+            os.dup2(near.fileno(), sock.fileno(), sock.get_inheritable())
+        self._far.setblocking(False)
+        self._descriptor = sock.fileno()
+        self.inode = inode(self._descriptor)
+        self.transport: PodTransport | None = None
+        # Until the program has seen it, as with SO_ERROR.
+        self.error: Exception | None = None
+        self.has_eof = False
+        self.changed = threading.Event()
+        self._instance = instance
+        self._context = instance.context()
+        self._on_end = on_end
+        self._watches: dict[int, Watch] = {}
+        self._unread = bytearray()
+        self._filler_bytes = 0
+        self._has_sent_eof = False
+        self._has_passed_eof = False
+        self._has_discarded_input = False
+        self._is_lost = False
+        self._is_paused = False
+        self._is_closed = False
+
+    # -- in any thread -----------------------------------------------------------------------------
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the far end is open."""
+        return self._far.fileno() >= 0
+
+    def soon(self, callback: Callable[..., object], *args: Any) -> None:
+        """Schedule work of the pod's kernel, which also runs while the program is frozen."""
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._instance.loop.call_soon_threadsafe(callback, *args, context=outside_pods())
+
+    def wake(self) -> None:
+        """Have the event loop copy what the program has sent, or what it now has room for."""
+        self.soon(self._copy)
+
+    def check_closed(self) -> bool:
+        """Return whether the program has closed its last descriptor, and if so, end the pair."""
+        is_closed = outside_pods().run(self._is_hung_up)
+        if is_closed and self.is_open and not self._is_closed:
+            self._is_closed = True
+            self.wake()
+        return is_closed
+
+    def block_writing(self) -> None:
+        """Fill the socket's buffer, so that it is not writable until ``start``."""
+        size = self._far.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                self._filler_bytes += os.write(self._descriptor, bytes(size))
+
+    # -- on the event loop -------------------------------------------------------------------------
+
+    def start(self, transport: PodTransport, options: dict[tuple[int, int], Any]) -> None:
+        """Apply the socket's options to a connection, and begin to copy data."""
+        for option, value in list(options.items()):
+            transport.get_extra_info("socket").setsockopt(*option, value)
+        if not self.is_open:
+            transport.release()
+            return
+        while self._filler_bytes:
+            self._filler_bytes -= len(self._far.recv(self._filler_bytes))
+        self.transport, transport.drain = transport, self._drain
+        transport.start(self)
+        self.changed.set()
+        outside_pods().run(self._copy)
+
+    def detach(self) -> PodTransport | None:
+        """Return the connection with the input that the program has not read."""
+        transport = self.transport
+        if transport is not None:
+            self._copy_to_pod(to_end=True)
+            unread = os.read(self._descriptor, size) if (size := self._queued_bytes()) else b""
+            transport.stop(unread + self._unread, has_eof=self.has_eof)
+            self.transport = None
+        return transport
+
+    def watch(self, event: int, descriptor: int, callback: Callable[[], object] | None) -> bool:
+        """Set or remove the callback for an event of ``poll``; return whether there was one."""
+
+        def is_ready() -> bool:
+            is_current = self._watches.get(event) is new and inode(descriptor) == self.inode
+            return is_current and bool(poll(descriptor, event))
+
+        old = self._watches.pop(event, None)
+        if callback is not None:
+            new = self._watches[event] = Watch(is_ready, callback)
+            self.wake()
+        return old is not None
+
+    def kill(self) -> None:
+        """End the pair because its program has died."""
+        self._watches.clear()
+        self.end()
+
+    def end(self, error: Exception | None = None) -> None:
+        """Close the connection as Linux does when its program closes it or dies."""
+        if self.is_open:
+            self.error = self.error or error
+            if self.transport is not None:
+                self.transport.release()
+            self._select(is_reading=False, is_writing=False)
+            self._far.close()
+            self.changed.set()
+            self._on_end()
+        self._notify()
+
+    def data_received(self, data: bytes) -> None:
+        self._unread += data
+        outside_pods().run(self._copy)
+
+    def eof_received(self) -> bool:
+        self.has_eof = True
+        self.data_received(b"")
+        return True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.error, self._is_lost = exc, True
+        self.data_received(b"")
+
+    def pause_writing(self) -> None:
+        self._is_paused = True
+
+    def resume_writing(self) -> None:
+        self._is_paused = False
+        self.wake()
+
+    def _copy(self) -> None:
+        if not self.is_open:
+            self._notify()
+            return
+        self._copy_to_pod()
+        self._copy_to_program()
+        is_connected = self.transport is not None
+        is_finished = self._is_lost or (self.has_eof and self._has_sent_eof)
+        if is_finished and not self._unread and not self._is_closed and self.transport is not None:
+            self.transport.finish()
+            self.end()
+        elif self._is_closed or ((self._unread or not is_connected) and self._is_hung_up()):
+            self.end()
+        else:
+            is_reading = is_connected and not (self._is_paused or self._has_sent_eof)
+            self._select(is_reading=is_reading, is_writing=bool(self._unread))
+
+    def _copy_to_pod(self, *, to_end: bool = False) -> None:
+        while self.transport is not None and self.is_open and (to_end or not self._is_paused):
+            try:
+                data = self._far.recv(CHUNK_BYTES)
+            except ConnectionResetError:  # the program has closed its end without reading it all
+                self._has_discarded_input = self._is_closed = True
+                return
+            except BlockingIOError:
+                return
+            if not data:
+                if not (self._has_sent_eof or self._is_closed or to_end):
+                    self._has_sent_eof = True
+                    self.transport.write_eof()
+                return
+            self._context.copy().run(self.transport.write, data)
+            self.changed.set()
+
+    def _copy_to_program(self) -> None:
+        with contextlib.suppress(BlockingIOError, ConnectionError):
+            while self._unread:
+                del self._unread[: self._far.send(self._unread, socket.MSG_NOSIGNAL)]
+                self.changed.set()
+            if self.has_eof and not self._has_passed_eof:
+                self._has_passed_eof = True
+                self._far.shutdown(socket.SHUT_WR)
+                self.changed.set()
+        if self.transport is not None:
+            (self.transport.pause_reading if self._unread else self.transport.resume_reading)()
+        self._notify()
+
+    def _drain(self) -> bool:
+        """See ``PodTransport.drain``."""
+        self._copy_to_pod(to_end=True)
+        return bool(self._unread or self._has_discarded_input or self._queued_bytes())
+
+    def _queued_bytes(self) -> int:
+        with contextlib.suppress(OSError):  # a thread is closing the descriptor
+            if inode(self._descriptor) == self.inode:
+                count = fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4))
+                return memoryview(count).cast("i")[0]
+        return 0
+
+    def _is_hung_up(self) -> bool:
+        return (far := self._far.fileno()) < 0 or bool(poll(far, select.POLLHUP))
+
+    def _notify(self) -> None:
+        for watch in self._watches.values():
+            watch.wake()
+
+    def _select(self, *, is_reading: bool, is_writing: bool) -> None:
+        """In real time, a thread may block in the kernel, from where it cannot call ``wake``."""
+        loop, far = self._instance.loop, self._far.fileno()
+        if not isinstance(loop, SimLoop):
+            loop.add_reader(far, self._copy) if is_reading else loop.remove_reader(far)
+            loop.add_writer(far, self._copy) if is_writing else loop.remove_writer(far)

@@ -1,0 +1,154 @@
+"""Random socket calls give the same results in served code as on the host's loopback device."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import functools
+import random
+import select
+import socket
+import struct
+import time
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from podwire import Cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+SEEDS = range(60)
+STEPS = 40
+
+
+class Script:
+    """Makes calls on non-blocking sockets.  It connects only to ports that it has bound."""
+
+    def __init__(self, seed: int) -> None:
+        self.random = random.Random(seed)
+        self.open: list[socket.socket] = []
+        self.bound: list[socket.socket] = []
+        self.has_dialed: list[socket.socket] = []
+
+    def run(self, settle: Callable[[], None]) -> list[str]:
+        results = []
+        for _ in range(STEPS):
+            if len(self.open) < 2 or self.random.random() < 0.15:
+                self.open.append(socket.socket())
+                self.open[-1].setblocking(False)
+            sock = self.random.choice(self.open)
+            number, call = self.open.index(sock), self.random.choice(self.calls(sock))
+            try:
+                result = call(sock)
+            except OSError as error:
+                result = errno.errorcode[error.errno or 0]
+            settle()
+            results.append(f"{number} {call.__name__}: {result}")
+        while self.open:
+            self.open.pop().close()
+        return results
+
+    def calls(self, sock: socket.socket) -> list[Any]:
+        """Return the calls to choose from; those that lead to a new state are more likely."""
+        common = [self.recv, self.send, self.error, self.peer, self.close]
+        if sock in self.has_dialed:
+            return [
+                *common,
+                self.recv,
+                self.send,
+                self.ready,
+                self.ready,
+                self.shutdown,
+                self.linger,
+            ]
+        if sock not in self.bound:
+            return [*common, self.reuse, *[self.bind] * 8, *[self.connect] * 8 * bool(self.bound)]
+        if sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            return [*common, self.bind, self.listen, self.ready, *[self.accept] * 10]
+        return [*common, self.bind, self.accept, *[self.listen] * 10]
+
+    def reuse(self, sock: socket.socket) -> None:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+    def linger(self, sock: socket.socket) -> None:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    def bind(self, sock: socket.socket) -> str:
+        addresses = [("127.0.0.1", 0), *(each.getsockname() for each in self.bound)]
+        sock.bind(self.random.choice(addresses))
+        self.bound.append(sock)
+        return str(sock.getsockname()[0])
+
+    def listen(self, sock: socket.socket) -> None:
+        sock.listen()
+
+    def connect(self, sock: socket.socket) -> None:
+        self.has_dialed.append(sock)
+        sock.connect(self.random.choice(self.bound).getsockname())
+
+    def accept(self, sock: socket.socket) -> tuple[str, bool]:
+        accepted, address = sock.accept()
+        accepted.setblocking(False)
+        self.open.append(accepted)
+        self.has_dialed.append(accepted)
+        return address[0], accepted.getsockname() == sock.getsockname()
+
+    def recv(self, sock: socket.socket) -> bytes:
+        return sock.recv(3)
+
+    def send(self, sock: socket.socket) -> int:
+        return sock.send(b"data")
+
+    def error(self, sock: socket.socket) -> int:
+        return sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+
+    def peer(self, sock: socket.socket) -> str:
+        return str(sock.getpeername()[0])
+
+    def ready(self, sock: socket.socket) -> tuple[bool, bool]:
+        readable, writable, _ = select.select([sock], [sock], [], 0)
+        return bool(readable), bool(writable) and sock in self.has_dialed
+
+    def shutdown(self, sock: socket.socket) -> None:
+        sock.shutdown(socket.SHUT_WR)
+
+    def close(self, sock: socket.socket) -> None:
+        self.open.remove(sock)
+        with contextlib.suppress(ValueError):
+            self.bound.remove(sock)
+        sock.close()
+
+
+def in_a_pod(seeds: range) -> list[list[str]]:
+    results = []
+
+    async def idle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None: ...
+
+    async def start() -> Any:
+        settle = functools.partial(time.sleep, 0.001)
+        results.extend([await asyncio.to_thread(Script(seed).run, settle) for seed in seeds])
+        return idle
+
+    async def main() -> None:
+        async with (
+            Cluster(nodes=1, dns=False, time="virtual") as cluster,
+            cluster.serve(start, name="app", port=80),
+        ):
+            pass
+
+    podwire.run(main, time="virtual")
+    return results
+
+
+@pytest.mark.slow
+def test_socket_calls_have_the_results_of_linux() -> None:
+    # Loopback delivers during the call that sends.
+    expected = [Script(seed).run(lambda: None) for seed in SEEDS]
+    for seed, served, linux in zip(SEEDS, in_a_pod(SEEDS), expected, strict=True):
+        assert served == linux, f"seed {seed}"
+    seen = {line.partition(" ")[2] for lines in expected for line in lines}
+    assert seen >= {"bind: EADDRINUSE", "recv: b'dat'", "recv: ECONNRESET", "error: 111"}
