@@ -24,7 +24,8 @@ def sometimes(condition: object, label: str) -> None:
 
     Raises ``UsageError`` if ``label`` is not a string, or if a run has more than 1,000 labels.
     """
-    if not isinstance(label, str) or not label:
+    given: object = label
+    if not isinstance(given, str):
         raise UsageError(
             f"sometimes: label must be a string, got {label!r}; the condition comes first"
         )
