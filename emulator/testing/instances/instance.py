@@ -14,6 +14,7 @@ import weakref
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.errors import ErrorLog
 
@@ -149,6 +150,14 @@ def rejection(error: Exception) -> Exception:
     if (instance := CURRENT.get()) is not None and not instance.is_unwinding:
         instance.errors.add_rejection(error)
     return error
+
+
+def reporting_rejection(call: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+    """Call a method of the event loop, which virtual time may reject."""
+    try:
+        return call(*args, **options)
+    except NotSimulatedError as error:
+        raise rejection(error) from None
 
 
 def in_pods(hook: Callable[..., Any]) -> Callable[..., Any]:

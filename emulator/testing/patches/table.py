@@ -62,9 +62,8 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
         "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
-        "asyncio.BaseEventLoop: add_reader add_writer subprocess_exec "
-        "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
-        "sock_sendto": "reports the calls that virtual time rejects",
+        "asyncio.BaseEventLoop: subprocess_exec subprocess_shell connect_read_pipe "
+        "connect_write_pipe sock_recvfrom sock_sendto": "reports what virtual time rejects",
         "asyncio.Handle: _callback": "skips the cleanup blocks of crashed code, with sys.settrace",
         "asyncio.Task: _log_destroy_pending": "abandons a killed task that ignores cancellation",
         "concurrent.futures.ThreadPoolExecutor: shutdown": _POOLS,

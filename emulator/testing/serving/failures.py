@@ -8,9 +8,12 @@ import functools
 import traceback
 from typing import Any, Final
 
-from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.emulator.testing.instances.errors import has_users_assertion
-from podwire.emulator.testing.instances.instance import CURRENT, Instance, rejection
+from podwire.emulator.testing.instances.instance import (
+    CURRENT,
+    Instance,
+    reporting_rejection,
+)
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
 
@@ -62,20 +65,12 @@ def _call_exception_handler(original: Hook, context: dict[str, Any]) -> None:
     original(context)
 
 
-def _not_simulated(original: Hook, *args: Any, **options: Any) -> Any:
-    try:
-        return original(*args, **options)
-    except NotSimulatedError as error:
-        raise rejection(error) from None
-
-
 EXITS: Final = PatchSet({"asyncio.BaseEventLoop: _run_once": _run_once})
 ERRORS: Final = PatchSet(
     {
         "asyncio.BaseEventLoop: create_task": _create_task,
         "asyncio.BaseEventLoop: call_exception_handler": _call_exception_handler,
-        "asyncio.BaseEventLoop: add_reader add_writer subprocess_exec "
-        "sock_accept subprocess_shell connect_read_pipe connect_write_pipe sock_recvfrom "
-        "sock_sendto": _not_simulated,
+        "asyncio.BaseEventLoop: subprocess_exec subprocess_shell connect_read_pipe "
+        "connect_write_pipe sock_recvfrom sock_sendto": reporting_rejection,
     }
 )

@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import of_family
 from podwire.emulator.net.aio.stack_transport import error_of
-from podwire.emulator.testing.instances.instance import CURRENT, in_pods, outside_pods
+from podwire.emulator.testing.instances.instance import (
+    CURRENT,
+    in_pods,
+    outside_pods,
+    reporting_rejection,
+)
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import endpoints
 from podwire.emulator.testing.serving.network.errors import rejected
@@ -33,14 +38,16 @@ if TYPE_CHECKING:
 
 
 def _socket_io(name: str, original: Hook, sock: socket.socket, *args: Any) -> Any:
-    return (original if plain_socket(sock) is None else SOCKET_METHODS[name])(sock, *args)
+    if plain_socket(sock) is None:
+        return reporting_rejection(original, sock, *args)
+    return SOCKET_METHODS[name](sock, *args)
 
 
 def _watch(event: int, original: Hook, fd: Any, *call: Any, **named: Any) -> Any:
     """Add a callback for a descriptor, or without a callback, remove it."""
     call = (*call, *named.values())
     if CURRENT.get() is None or (plain := plain_socket(fd)) is None:
-        return original(fd, *call)
+        return reporting_rejection(original, fd, *call)
     descriptor = fd if isinstance(fd, int) else fd.fileno()
     return plain.pair.watch(
         event, descriptor, functools.partial(call[0], *call[1:]) if call else None
