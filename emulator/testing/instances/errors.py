@@ -14,9 +14,10 @@ MAX_ERRORS: Final = 20
 MAX_FAILED_TASKS: Final = 1000
 # The innermost frames that the report of a rejected call shows.
 MAX_FRAMES: Final = 12
+_ROOT: Final = Path(__file__).parents[3]
 LIBRARIES: Final = (
     *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
-    *(str(Path(__file__).parents[3] / name) + "/" for name in ("emulator", "agents", "podwire")),
+    *(f"{_ROOT / name}/" for name in ("emulator", "agents", "etcd", "podwire")),
 )
 # Each of these lists receives the errors of the ``serve`` blocks that exit.
 COLLECTORS: Final[list[list[ServedError]]] = []
@@ -84,7 +85,8 @@ class ErrorLog:
 
 def is_users(filename: str) -> bool:
     """Return whether a source file belongs to the code under test."""
-    return not filename.startswith((*LIBRARIES, "<"))
+    is_installed = "/site-packages/" in filename or "/dist-packages/" in filename
+    return not (is_installed or filename.startswith((*LIBRARIES, "<")))
 
 
 def failure_of(error: BaseException) -> str:

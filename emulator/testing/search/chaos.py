@@ -18,6 +18,7 @@ from podwire.emulator.testing.search.core.generator import (
     read_kinds,
 )
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
+from podwire.emulator.testing.search.lines import UNWATCHED
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
 from podwire.emulator.testing.search.sites import watching
@@ -144,6 +145,7 @@ class _Injection:
         self._over = asyncio.Event()
         self._errors: list[Exception] = []
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._context.run(UNWATCHED.set, True)
         self._began_at = self._loop.time()
         # The steps that were added, the next of those that were given, and the rest of these.
         self._waiting: list[Step] = []

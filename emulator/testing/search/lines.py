@@ -7,6 +7,7 @@ event loop that continue the test or served code.
 
 from __future__ import annotations
 
+import contextvars
 import functools
 import sys
 import threading
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 # Those that Python has not assigned to debuggers, coverage tools, profilers and optimizers.
 TOOL_IDS: Final = (4, 3)
+# True in the tasks that inject faults, which run no code under test.
+UNWATCHED: Final = contextvars.ContextVar("podwire_unwatched", default=False)
 _is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
 
 
@@ -61,7 +64,7 @@ def _on_line(code: CodeType, line: int) -> None:
 
 def _trace_if_needed(simulation: Simulation) -> None:
     is_needed = LISTENERS and any(
-        context.get(current_host) is None or context.get(CURRENT) is not None
+        context.get(CURRENT) or not (context.get(current_host) or context.get(UNWATCHED))
         for context in freezer.ready_contexts(simulation.loop)
     )
     sys.settrace(_on_call if is_needed else None)

@@ -112,6 +112,7 @@ def test_runs_share_only_a_setup_that_is_the_same_for_all(tmp_path: Path) -> Non
     assert setups == dict.fromkeys(("random", "thread", "file", "descriptor"), 7)
     assert len({line for line in lines if line.startswith("drew pure")}) >= 4
     assert out.count("; never true: 'false', 'unreached'\n") == 5
+    assert {*re.findall(r"they reached (\d+) line", out)} <= {"1"}, "only the test's lines count"
     assert "each label of sometimes() was true" in out
 
 
