@@ -1,17 +1,19 @@
 """The CPU time until a fault search finds a planted bug, compared with an earlier release.
 
-``python -m tests.bench.search.bench_bugs [--seeds 10] [--runs 500] [--fixed] [BUG ...]``
+``python -m tests.bench.search.bench_bugs [--seeds N] [--runs N] [--fixed] [--save DIR] [BUG ...]``
 
 The applications are in ``bugs/``.  Each search runs on one CPU, and is stopped when it begins to
 shrink; its time includes the start of pytest and of the cluster.  A search that finds nothing
 counts with the time that it took, so a median with ``>`` is a lower bound.  ``--fixed`` instead
-searches the corrected applications once, with this version.
+searches the corrected applications once, with this version.  The table takes hours; with
+``--save``, a later call continues with the searches that are not in that directory yet.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -56,7 +58,7 @@ def search(version: Tree, bug: str, seed: int, runs: int, variant: str = "plante
     """Search until the first failure."""
     env = {**version.tools().env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     env |= {"SEED": str(seed), "BUG": variant}
-    cpu = sorted(os.sched_getaffinity(0))[seed % len(os.sched_getaffinity(0))]
+    cpu = max(os.sched_getaffinity(0))
     argv = ["taskset", "-c", str(cpu), sys.executable, "-m", "pytest", "-v", f"{bug}.py"]
     argv += ["-p", "podwire.pytest_plugin", f"--podwire-explore={runs}"]
     with tempfile.TemporaryDirectory(prefix="pw-bench-") as directory:
@@ -75,13 +77,27 @@ def search(version: Tree, bug: str, seed: int, runs: int, variant: str = "plante
     return Search(cpu_s, None)
 
 
-def median(searches: list[Search]) -> tuple[float, str]:
-    """Return the median CPU time, and a cell of the table."""
-    cpu_s = statistics.median(each.cpu_s for each in searches)
-    found = [each.runs for each in searches if each.runs is not None]
-    is_bound = any(each.runs is None and each.cpu_s <= cpu_s for each in searches)
-    bound = ">" if is_bound or 2 * len(found) <= len(searches) else ""
-    return cpu_s, f"{bound}{cpu_s:.0f} s, found {len(found)} of {len(searches)}"
+def searches(version: Tree, bug: str, seeds: int, runs: int, saved: Path | None) -> list[Search]:
+    """Search with each seed, until it is certain that the median search finds nothing."""
+    done: list[Search] = []
+    while len(done) < seeds and 2 * sum(each.runs is None for each in done) <= seeds:
+        file = saved / f"{version.name}-{bug}-{len(done)}-{runs}.json" if saved else None
+        if file and file.exists():
+            done.append(Search(*json.loads(file.read_text())))
+            continue
+        done.append(search(version, bug, len(done), runs))
+        if file:
+            file.write_text(json.dumps(done[-1]))
+    return done
+
+
+def median(done: list[Search], seeds: int) -> tuple[float, str]:
+    """Return the median CPU time, and a cell of the table.  Skipped seeds count as 0 s."""
+    cpu_s = statistics.median([*(each.cpu_s for each in done), *[0] * (seeds - len(done))])
+    found = [each.runs for each in done if each.runs is not None]
+    is_bound = any(each.runs is None and each.cpu_s <= cpu_s for each in done)
+    bound = ">" if is_bound or 2 * len(found) <= seeds else ""
+    return cpu_s, f"{bound}{cpu_s:.0f} s, found {len(found)} of {len(done)}"
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -91,7 +107,10 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser.add_argument("--seeds", type=int, default=10)
     parser.add_argument("--runs", type=int, default=500)
     parser.add_argument("--fixed", action="store_true")
+    parser.add_argument("--save", type=Path, metavar="DIRECTORY")
     args = parser.parse_args(arguments)
+    if args.save:
+        args.save.mkdir(parents=True, exist_ok=True)
     with tree() as ours, tree(RELEASE) as release:
         for bug in args.bugs if args.fixed else ():
             failed = search(ours, bug, 0, args.runs, "fixed").runs
@@ -103,7 +122,7 @@ def main(arguments: Sequence[str] = ()) -> None:
         print(f"{'bug':10}{RELEASE:>26}{'this version':>26}{'ratio':>8}")
         for bug in args.bugs:
             (old_s, old), (new_s, new) = (
-                median([search(version, bug, seed, args.runs) for seed in range(args.seeds)])
+                median(searches(version, bug, args.seeds, args.runs, args.save), args.seeds)
                 for version in (release, ours)
             )
             print(f"{bug:10}{old:>26}{new:>26}{new_s / old_s:>8.2f}", flush=True)
