@@ -2,7 +2,7 @@
 
 Every step of a task and every timer passes through the loop's queue of ready callbacks, with the
 context that identifies its pod.  While served code is stopped, a filtering queue replaces that
-queue.  At all other times the loop is unchanged.
+queue.  At all other times the loop is unchanged, unless a search observes its callbacks.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable
+    from collections.abc import Callable, Hashable
 
 
 class _Filter(deque[asyncio.Handle]):
@@ -28,6 +28,7 @@ class _Filter(deque[asyncio.Handle]):
         self._owner = owner
         # By identity: the callback of a file descriptor becomes ready repeatedly.
         self.held: dict[Hashable, dict[int, asyncio.Handle]] = {}
+        self.observer: Callable[[contextvars.Context], None] | None = None
         # The loop has already counted the callbacks, so it gets a cancelled one instead.
         self._skipped = asyncio.Handle(int, (), loop, contextvars.Context())
         self._skipped.cancel()
@@ -36,6 +37,8 @@ class _Filter(deque[asyncio.Handle]):
         handle: Any = deque.popleft(self)
         held = self.held.get(handle._context.get(self._owner))
         if held is None:
+            if self.observer is not None:
+                self.observer(handle._context)
             return handle  # type: ignore[no-any-return]
         held[id(handle)] = handle
         return self._skipped
@@ -56,9 +59,22 @@ def hold(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> N
             stacklevel=1,
         )
         return
-    if not isinstance(loop._ready, _Filter):
-        _replace_queue(loop, _Filter(loop, variable))
-    loop._ready.held.setdefault(owner, {})
+    _filter_of(loop, variable).held.setdefault(owner, {})
+
+
+def observe(
+    loop: Any,
+    variable: contextvars.ContextVar[Any],
+    observer: Callable[[contextvars.Context], None],
+) -> None:
+    """Pass the context of each callback to ``observer``, just before the callback runs."""
+    _filter_of(loop, variable).observer = observer
+
+
+def _filter_of(loop: Any, variable: contextvars.ContextVar[Any]) -> _Filter:
+    if not isinstance(ready := loop._ready, _Filter):
+        _replace_queue(loop, ready := _Filter(loop, variable))
+    return ready
 
 
 def release(loop: Any, owner: Hashable) -> None:
@@ -66,7 +82,7 @@ def release(loop: Any, owner: Hashable) -> None:
     ready = getattr(loop, "_ready", None)
     if isinstance(ready, _Filter):
         ready.extend(ready.held.pop(owner, {}).values())
-        if not ready.held:
+        if not ready.held and ready.observer is None:
             _replace_queue(loop, deque())
 
 
@@ -77,11 +93,6 @@ def callbacks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable)
     held = loop._ready.held.get(owner, {}) if isinstance(loop._ready, _Filter) else {}
     waiting = [*loop._ready, *loop._scheduled]
     return [*held.values(), *(each for each in waiting if each._context.get(variable) is owner)]
-
-
-def ready_contexts(loop: Any) -> list[contextvars.Context]:
-    """Return the contexts of the callbacks that the loop will run next."""
-    return [each._context for each in loop._ready]
 
 
 def tasks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> list[Any]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import itertools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.testing.instances.instance import outside_pods
 from podwire.emulator.testing.schedule import inject, read_timetable, wait_for
 from podwire.emulator.testing.search.core.generator import (
     NEED_MACHINES,
@@ -18,7 +18,6 @@ from podwire.emulator.testing.search.core.generator import (
     read_kinds,
 )
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
-from podwire.emulator.testing.search.lines import UNWATCHED
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
 from podwire.emulator.testing.search.sites import watching
@@ -144,8 +143,7 @@ class _Injection:
         self._recovery = recovery
         self._over = asyncio.Event()
         self._errors: list[Exception] = []
-        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
-        self._context.run(UNWATCHED.set, True)
+        self._loop, self._context = asyncio.get_running_loop(), outside_pods()
         self._began_at = self._loop.time()
         # The steps that were added, the next of those that were given, and the rest of these.
         self._waiting: list[Step] = []

@@ -1,13 +1,12 @@
 """Reports the lines that the code under test runs; only the workers of a search do this.
 
 From Python 3.12 on, ``sys.monitoring`` watches only the functions under test.  Python 3.11 has
-only ``sys.settrace``, which slows all code down, so it is active only in those iterations of the
+only ``sys.settrace``, which slows all code down, so it is active only in those callbacks of the
 event loop that continue the test or served code.
 """
 
 from __future__ import annotations
 
-import contextvars
 import functools
 import sys
 import threading
@@ -20,14 +19,13 @@ from podwire.emulator.testing.instances.instance import CURRENT
 from podwire.emulator.testing.labels import LISTENERS
 
 if TYPE_CHECKING:
+    import contextvars
     from types import CodeType, FrameType
 
     from podwire.emulator.testing.simulation.simulation import Simulation
 
 # Those that Python has not assigned to debuggers, coverage tools, profilers and optimizers.
 TOOL_IDS: Final = (4, 3)
-# True in the tasks that inject faults, which run no code under test.
-UNWATCHED: Final = contextvars.ContextVar("podwire_unwatched", default=False)
 _is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
 
 
@@ -40,7 +38,7 @@ def watch(simulation: Simulation) -> None:
         _monitor(sys.monitoring)
     else:
         threading.settrace(_on_call)
-        simulation.on_iteration = functools.partial(_trace_if_needed, simulation)
+        freezer.observe(simulation.loop, CURRENT, _trace_if_needed)
 
 
 def _monitor(monitoring: Any) -> None:
@@ -62,12 +60,12 @@ def _on_line(code: CodeType, line: int) -> None:
         listener((code.co_filename, line))
 
 
-def _trace_if_needed(simulation: Simulation) -> None:
-    is_needed = LISTENERS and any(
-        context.get(CURRENT) or not (context.get(current_host) or context.get(UNWATCHED))
-        for context in freezer.ready_contexts(simulation.loop)
-    )
-    sys.settrace(_on_call if is_needed else None)
+def _trace_if_needed(context: contextvars.Context) -> None:
+    # CURRENT is None in Podwire's work for served code, and unset in the test and on the machines.
+    is_tested = context.get(CURRENT, not context.get(current_host))
+    wanted = _on_call if LISTENERS and is_tested else None
+    if sys.gettrace() is not wanted:
+        sys.settrace(wanted)
 
 
 def _on_call(frame: FrameType, _event: str, _argument: object) -> Any:

@@ -71,8 +71,6 @@ class Simulation:
         self.loop.before_waiting(self._before_waiting)
         # What ``os.urandom`` returns.
         self.entropy = seeded_rng(seed, "entropy")
-        # Called before each iteration of the loop.
-        self.on_iteration: Callable[[], None] | None = None
         self._interruption: BaseException | None = None
         self._runner = asyncio.Runner(loop_factory=lambda: self.loop)
         self.until_closed.enter_context(entropy.seeded_random(seed))
@@ -139,10 +137,7 @@ class Simulation:
     def _before_waiting(self, timeout: float | None) -> float | None:
         if self._interruption is not None:
             raise self._interruption
-        timeout = self.threads.before_waiting(timeout)
-        if self.on_iteration is not None:
-            self.on_iteration()
-        return timeout
+        return self.threads.before_waiting(timeout)
 
     def close(self) -> None:
         """Cancel the remaining tasks, close the loop and restore the standard library."""

@@ -43,7 +43,7 @@ def is_internet(sock: Any) -> bool:
 def install_guard() -> None:
     """Add the audit hook.  Python cannot remove it, but it affects only served code."""
     sys.addaudithook(_audit)
-    os.register_at_fork(after_in_child=lambda: CURRENT.set(None))
+    os.register_at_fork(after_in_child=lambda: CURRENT.get() and CURRENT.set(None))
 
 
 def _audit(event: str, args: tuple[Any, ...]) -> None:
