@@ -96,6 +96,7 @@ class ClusterPrograms(ClusterObjects):
         )
         check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
         async with contextlib.AsyncExitStack() as stack:
+            stack.callback(self._chaos.teardown.end)
             service = await self._find(SERVICES, namespace, name)
             if service is None and (new := wanted.service()) is not None:
                 service = await client.create(SERVICES, new)
@@ -117,6 +118,7 @@ class ClusterPrograms(ClusterObjects):
                     await self.wait(f"pod/{own}", namespace=namespace)
                 if port is not None:
                     await self._until_forwarded(name, namespace, own, pod_ips(pod))
+            stack.callback(self._chaos.teardown.begin)
             yield
 
     async def _create_pods(
@@ -190,6 +192,7 @@ class ClusterPrograms(ClusterObjects):
         within 30 seconds.
         """
         async with contextlib.AsyncExitStack() as stack:
+            stack.callback(self._chaos.teardown.end)
             self._chaos.client_pods.append((namespace, pod))
             stack.callback(self._chaos.client_pods.remove, (namespace, pod))
             if await self._find(PODS, namespace, pod) is None:
@@ -197,7 +200,9 @@ class ClusterPrograms(ClusterObjects):
                 await stack.enter_async_context(self._pod(pod, namespace, {LABEL: pod}, node))
             connector = StackConnector(self.network(pod, namespace=namespace))
             session = aiohttp.ClientSession(connector=connector, **options)
-            yield await stack.enter_async_context(session)
+            await stack.enter_async_context(session)
+            stack.callback(self._chaos.teardown.begin)
+            yield session
 
     def network(self, pod: str, *, namespace: str = "default") -> AsyncioNetwork:
         """Return the network of ``pod`` in ``namespace``, for opening sockets inside that pod.
@@ -317,5 +322,7 @@ class ClusterPrograms(ClusterObjects):
             await until_served(self._api.client, self._machines, DNS_NAMESPACE, DNS_SERVICE)
 
     async def _remove(self, resource: Resource, namespace: str, name: str) -> None:
+        if self._chaos.skips_deletion():
+            return
         with contextlib.suppress(ApiError):
             await self._api.client.delete(resource, namespace, name, grace_period_s=0)

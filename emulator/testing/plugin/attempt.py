@@ -65,6 +65,8 @@ class Attempt:
             reached=plan.reached or {},
             labels=labels,
             shares_setup=self._shares_setup,
+            needs_teardown=plan.teardown.is_noticed
+            or (plan.teardown.has_skipped and failure != ""),
         )
 
     def _fork_for_each_run(self) -> None:

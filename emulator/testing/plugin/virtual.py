@@ -159,6 +159,7 @@ class VirtualTest:
                     except (Exception, pytest.fail.Exception):
                         await reporter.describe()  # before the fixtures clean up
                         raise
+                self.plan.teardown.begin()
                 for each in self.errors if "explore" in self.settings.options else ():
                     if each.is_fatal:  # also in the replay of a search
                         each.error.add_note("This error in served code fails the search.")

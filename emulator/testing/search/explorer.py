@@ -57,9 +57,9 @@ def explore(
 ) -> Result:
     """Search in ``count`` runs, which ``seed`` determines."""
     began_at = time.monotonic()
-    ((calm, first),) = workers.results(
-        [Run(Choice(seed, steps=()), limit_s or FIRST_LIMIT_S, setup_seed=seed, records=True)]
-    )
+    calm = Run(Choice(seed, steps=()), limit_s or FIRST_LIMIT_S, setup_seed=seed)
+    calm = calm._replace(records=True, skips_teardown=True)
+    ((calm, first),) = workers.results([calm], replacement=_with_teardown)
     if isinstance(first, Died):
         return Result("The first run, without faults, ended abnormally.", calm, first)
     if first.failure or first.is_skipped:
@@ -67,13 +67,14 @@ def explore(
     workers.limit_s = REAL_MARGIN_S + REAL_FACTOR * (time.monotonic() - began_at)
     limit_s = limit_s or math.ceil(first.virtual_s * LIMIT_FACTOR + LIMIT_MARGIN_S)
     guide = Guide(seeded_rng(seed, "guide").random, first.reached)
-    template = Run(
-        calm.choice, limit_s, first.lengths_s, seed if first.shares_setup else None, True
-    )
+    setup_seed = seed if first.shares_setup else None
+    template = calm._replace(limit_s=limit_s, lengths_s=first.lengths_s, setup_seed=setup_seed)
     passed: deque[tuple[Run, Outcome]] = deque()
     tally.add("Without faults", first)
     reported_at = began_at
-    results = workers.results(_runs(guide, template, count, passed), _results_needed)
+    results = workers.results(
+        _runs(guide, template, count, passed), _results_needed, _with_teardown
+    )
     for number, (run, outcome) in enumerate(results, 1):
         where = f"Run {number} of {count} (seed {run.choice.seed})"
         if isinstance(outcome, Died):
@@ -89,6 +90,11 @@ def explore(
         passed.append((run, outcome))
         tally.add(where, outcome)
     return Result(tally.summary(), served_errors=(*tally.errors.values(),))
+
+
+def _with_teardown(run: Run, outcome: Outcome | Died) -> Run | None:
+    needs_it = isinstance(outcome, Outcome) and outcome.needs_teardown
+    return run._replace(skips_teardown=False) if needs_it else None
 
 
 def _results_needed(number: int) -> int:
@@ -118,7 +124,7 @@ class _Shrinker:
     def __init__(self, workers: Workers[Run, Outcome], run: Run, outcome: Outcome) -> None:
         self._workers = workers
         self._run = run.having(steps=in_order(outcome.injected), guidance=None)
-        self._run = self._run._replace(records=False)
+        self._run = self._run._replace(records=False, skips_teardown=False)
         self._outcome = outcome
         self._tried: dict[Schedule, Schedule | None] = {}
         self._runs = 0

@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.testing.search.skipped_teardown import SkippedTeardown
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -33,6 +35,7 @@ class ChaosPlan:
     # A search may fork here, and change the fields above.
     before_first_block: Callable[[], None] | None = None
 
+    teardown: SkippedTeardown = dataclasses.field(default_factory=SkippedTeardown)
     injected: list[Step] = dataclasses.field(default_factory=list[Any])
     measured_s: list[float] = dataclasses.field(default_factory=list[float])
     # Pairs of a target and the node that runs it.
@@ -47,6 +50,10 @@ class ChaosPlan:
     def is_drawn(self) -> bool:
         """Whether the faults are random or those of a search, rather than a user's."""
         return self.replay is None or self.lengths_s is not None
+
+    def skips_deletion(self) -> bool:
+        """Return whether to leave an object of ``serve`` or ``session`` in the cluster."""
+        return bool(self.measured_s) and not self.is_active and self.teardown.skips()
 
     def length_s(self, block: int) -> float | None:
         """Return the length of a block without faults, if it is known."""

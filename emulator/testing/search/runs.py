@@ -31,6 +31,7 @@ class Run(NamedTuple):
     lengths_s: tuple[float, ...] = ()
     setup_seed: int | None = None
     records: bool = False
+    skips_teardown: bool = False
 
     def having(self, **fields: Any) -> Run:
         """Return the run with other fields of its choice."""
@@ -41,6 +42,7 @@ class Run(NamedTuple):
         plan.seed, plan.jitter_us, plan.replay, plan.guidance = self.choice
         plan.lengths_s, plan.setup_seed = self.lengths_s, self.setup_seed
         plan.reached = {} if self.records else None
+        plan.teardown.is_allowed = self.skips_teardown
 
 
 class Outcome(NamedTuple):
@@ -60,6 +62,8 @@ class Outcome(NamedTuple):
     labels: Mapping[str, bool]
     # Whether later runs can begin at the first ``chaos()`` block.
     shares_setup: bool
+    # Whether the result may be different with the teardown that the run skipped.
+    needs_teardown: bool
 
 
 class NeverEndsError(PodwireError):

@@ -50,11 +50,15 @@ class Workers(Generic[J, R]):
         self.limit_s = 600.0
 
     def results(
-        self, jobs: Iterable[J], needs: Callable[[int], int] = lambda _: 0
+        self,
+        jobs: Iterable[J],
+        needs: Callable[[int], int] = lambda _: 0,
+        replacement: Callable[[J, R | Died], J | None] = lambda _job, _result: None,
     ) -> Generator[tuple[J, R | Died]]:
         """Yield each job with its result, in order; later jobs may already have begun.
 
         The job with the number ``n`` is requested when ``needs(n)`` results have been yielded.
+        ``replacement`` can reject a result, by returning the job to run instead.
         """
         self._busy = dict.fromkeys(self._busy)
         waiting, wanted = iter(jobs), 0
@@ -72,10 +76,7 @@ class Workers(Generic[J, R]):
                     is_exhausted = True
                     break
                 idle = next((each for each in self._pids if each not in self._busy), None)
-                worker = idle or self._start()
-                with contextlib.suppress(OSError):  # reading reports it
-                    worker.send((job, self.limit_s))
-                self._busy[worker] = len(begun)
+                self._send(idle or self._start(), len(begun), job)
                 begun.append(job)
             if is_exhausted and wanted == len(begun):
                 return
@@ -85,8 +86,18 @@ class Workers(Generic[J, R]):
                     result = worker.recv()
                 except (EOFError, OSError):
                     raise PodwireError("a worker process of the search was killed") from None
-                if (number := self._busy.pop(worker)) is not None:
+                if (number := self._busy.pop(worker)) is None:
+                    continue
+                if (job := replacement(begun[number], result)) is None:
                     done[number] = result
+                else:
+                    begun[number] = job
+                    self._send(worker, number, job)
+
+    def _send(self, worker: Connection, number: int, job: J) -> None:
+        with contextlib.suppress(OSError):  # reading reports it
+            worker.send((job, self.limit_s))
+        self._busy[worker] = number
 
     def _start(self) -> Connection:
         ours, theirs = Pipe()

@@ -116,6 +116,46 @@ def test_runs_share_only_a_setup_that_is_the_same_for_all(tmp_path: Path) -> Non
     assert "each label of sometimes() was true" in out
 
 
+TEARDOWNS = """
+    import asyncio, os
+    import pytest
+    from aiohttp import web
+
+    LOG = os.open("log", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+    @pytest.mark.podwire(time="virtual", nodes=1, dns=False, explore=3)
+    @pytest.mark.parametrize("name", ["ends", "waits", "fails"])
+    async def test_it(podwire_cluster, name):
+        stopped = []
+
+        async def on_cleanup(_):
+            stopped.append(True)
+
+        app = web.Application()
+        app.on_cleanup.append(on_cleanup)
+        async with podwire_cluster.serve(app, name="app", port=80), podwire_cluster.session():
+            async with podwire_cluster.chaos(targets=["pod/client"], faults=["cut"]):
+                await asyncio.sleep(1)
+        assert stopped
+        is_skipped = podwire_cluster._chaos.teardown.has_skipped
+        os.write(LOG, f"{name} {is_skipped}\\n".encode())
+        if name == "waits":
+            await asyncio.sleep(0)
+        assert not (name == "fails" and is_skipped)
+"""
+
+
+def test_only_a_passing_run_that_cannot_notice_it_skips_the_teardown(tmp_path: Path) -> None:
+    code, out = run_pytest(tmp_path, {"test_it.py": TEARDOWNS})
+    assert code == 0, out
+    runs = Counter((tmp_path / "log").read_text().splitlines())
+    assert runs == {
+        "ends True": 4,
+        **{"waits True": 1, "waits False": 4},
+        **{"fails True": 1, "fails False": 4},
+    }
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_fork_can_replace_its_worker(tmp_path: Path, count: int) -> None:
     def work(fork: Callable[[], int]) -> tuple[int, int]:
