@@ -55,9 +55,9 @@ def watching(
         if site not in reached and len(reached) >= MAX_SITES:
             return
         last_hit[site], now_us = now, int((now - began_at) * SECOND)
-        first, times, faults = reached.get(site) or Hits((block, now_us), 0)
-        reached[site] = Hits(first, times + 1, faults)
         pod, affected = current_pod() or "", [site] if now in classes else []
+        hits = reached.get(site) or Hits((block, now_us), 0)
+        reached[site] = Hits(hits.first, hits.times + 1, hits.faults, hits.is_served or pod != "")
         is_open = begins <= (block, now_us) and now_us <= last_us
         if reactor and is_open and (step := reactor.reached(site, pod, now_us)):
             add(step._replace(block=block))

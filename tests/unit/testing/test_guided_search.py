@@ -16,7 +16,7 @@ from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
 from podwire.emulator.testing.search.core.label_calls import labels_in
 from podwire.emulator.testing.search.core.reactor import (
     BUDGETS,
-    MAX_BURST,
+    MAX_OVERLAP,
     Guidance,
     Reactor,
     class_of,
@@ -44,7 +44,7 @@ def test_guided_faults_keep_the_limits_of_random_ones(seed, hits, kinds, focus) 
         if step := reactor.reached(site, "a", now_us):
             assert step.at_us > now_us
             assert step.fault in {*kinds, "cut", "impair"}
-            assert sum(each.ends_us > step.at_us for each in steps) < MAX_BURST
+            assert sum(each.ends_us > step.at_us for each in steps) < MAX_OVERLAP
             assert not any(TARGETS.conflict(step, s) for s in steps if s.ends_us > step.at_us)
             steps.append(step)
     assert len(steps) <= max(BUDGETS)
@@ -63,7 +63,7 @@ def test_a_site_soon_gets_a_crash_of_its_pod_and_then_other_faults(seed: int) ->
     assert len(tried) > 5
 
 
-def test_a_continued_run_repeats_the_shortest_way_to_a_new_line() -> None:
+def test_a_continued_run_repeats_the_earliest_way_to_a_new_line() -> None:
     early, second, late = (Step(at * SECOND, SECOND, "cut", ("a",)) for at in (1, 2, 5))
     guide = Guide(random.Random(0).random, {CALM: Hits((0, 0), 20)})
     guide.learn(Choice(1, 20), [early, late], {CALM: Hits((0, 0)), HANDLER: Hits((0, 3 * SECOND))})
@@ -73,6 +73,14 @@ def test_a_continued_run_repeats_the_shortest_way_to_a_new_line() -> None:
     assert {each[:3] for each in continued} == {(1, 20, (early,))}
     assert {each.guidance[-2:] for each in continued} == {(HANDLER, (0, 3 * SECOND))}
     assert {each.steps for each in choices} == {None, (), (early,)}
+
+
+def test_sites_of_served_code_and_those_with_few_faults_get_more() -> None:
+    served, test = Hits((0, 0), 20, is_served=True), Hits((0, 0), 20)
+    guide = Guide(random.Random(0).random, {CALM: served, HANDLER: served, DEEP: test})
+    guide.learn(Choice(1), [], {CALM: served._replace(faults=("cut",))})
+    shares = guide.choose(1, 2).guidance.calm
+    assert shares[HANDLER] > shares[CALM] > shares[DEEP]
 
 
 def test_code_that_hardly_runs_gets_random_faults() -> None:

@@ -7,6 +7,8 @@ not reach, adds a fault there, and goes on as a guided run.
 
 from __future__ import annotations
 
+import math
+import statistics
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -24,6 +26,8 @@ RANDOM, GUIDED, CONTINUED = "random", "guided", "continued"
 ROTATION: Final = (RANDOM, GUIDED, GUIDED, CONTINUED, GUIDED, CONTINUED)
 # Code that runs less often than this in the calm run gives too few moments for faults.
 MIN_CALM_HITS: Final = 8
+# The weight of the lines of the test, relative to those of served code.
+TEST_WEIGHT: Final = 0.3
 # Each seed chooses one limit for the delays of links, sockets and the event loop.
 JITTERS_US: Final = (20, 100, 300)
 
@@ -35,6 +39,7 @@ class Hits(NamedTuple):
     times: int = 1
     # The classes of the faults that began there.
     faults: tuple[str, ...] = ()
+    is_served: bool = False
 
 
 class Choice(NamedTuple):
@@ -47,7 +52,7 @@ class Choice(NamedTuple):
 
 
 class _Rare(NamedTuple):
-    """A site that the calm run did not reach, and the run that needed the fewest faults for it."""
+    """A site that the calm run did not reach, and the run that reached it earliest."""
 
     run: Choice
     moment: tuple[int, int]
@@ -62,6 +67,8 @@ class Guide:
         moments = len({each.first for each in calm.values()})
         self._calm = {site: 1 / (moments * each.times) for site, each in calm.items()}
         self._is_busy = any(each.times * moments >= MIN_CALM_HITS for each in calm.values())
+        self._served = {site for site, each in calm.items() if each.is_served}
+        self._test_weight = TEST_WEIGHT if self._served else 1
         self._rare: dict[Site, _Rare] = {}
         self._runs: Counter[Site] = Counter()
         self._hits: Counter[Site] = Counter()
@@ -74,20 +81,23 @@ class Guide:
             self._tried[site].update(hits.faults)
             if site in self._calm:
                 continue
+            if hits.is_served:
+                self._served.add(site)
             self._runs[site] += 1
             self._hits[site] += hits.times
-            steps = tuple(each for each in injected if (each.block, each.at_us) <= hits.first)
-            known = self._rare.get(site)
-            if known is None or len(steps) <= len(known.run.steps or ()):
+            if site not in self._rare or hits.first < self._rare[site].moment:
+                steps = tuple(each for each in injected if (each.block, each.at_us) <= hits.first)
                 self._rare[site] = _Rare(run._replace(steps=steps, guidance=None), hits.first)
 
     def choose(self, number: int, seed: int) -> Choice:
         """Return the run with that number, from 0; ``seed`` is one that no run has had."""
         kind = ROTATION[number % len(ROTATION)]
         fresh = Choice(seed, pick(self._uniform, JITTERS_US))
-        means = {site: self._hits[site] / runs for site, runs in self._runs.items()}
+        weights = self._weights()
+        calm = {site: share * weights[site] for site, share in self._calm.items()}
+        rare = {site: self._hits[site] / runs / weights[site] for site, runs in self._runs.items()}
         tried = {site: {**classes} for site, classes in self._tried.items() if classes}
-        guidance = Guidance(seed, self._calm, means, tried)
+        guidance = Guidance(seed, calm, rare, tried)
         if kind == CONTINUED and self._rare:
             site = min(self._rare, key=self._attention)
             run, moment = chosen = self._rare[site]
@@ -97,6 +107,16 @@ class Guide:
             return fresh._replace(steps=(), guidance=guidance)
         return fresh
 
+    def _weights(self) -> dict[Site, float]:
+        """A site that has had fewer faults than most gets more."""
+        counts = {site: self._tried[site].total() + 1 for site in (*self._calm, *self._rare)}
+        usual = statistics.median_high(counts.values() or [1])
+        return {
+            site: usual / count * (1 if site in self._served else self._test_weight)
+            for site, count in counts.items()
+        }
+
     def _attention(self, site: Site) -> float:
         """A continued run counts even if it has not ended yet, or did not get to its site."""
-        return self._tried[site].total() + self._focused[site] + self._uniform()
+        count = self._tried[site].total() + self._focused[site] + self._uniform()
+        return count * math.sqrt(self._runs[site])

@@ -7,12 +7,13 @@ one at a random time.  As in ``generator``, a calm period follows each burst of 
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.testing.search.core.generator import (
     LONGEST_CALM_S,
-    LONGEST_FAULTS_S,
     WEIGHTS,
     draw_step,
     pick,
@@ -28,18 +29,26 @@ if TYPE_CHECKING:
 # A file and a line of the code under test, or a label of ``sometimes`` and 0.
 Site = tuple[str, int]
 
-MAX_BURST: Final = 3
+MAX_OVERLAP: Final = 3
+MAX_BURST: Final = 5
 # Each run chooses one value of each: the most faults that it adds, how many of them it expects at
 # the sites of the calm run, and the probability of a fault at another site.
-BUDGETS: Final = (3, 6, 9)
-FIRST_FAULTS: Final = (2, 3, 5)
+BUDGETS: Final = (6, 9, 12)
+FIRST_FAULTS: Final = (3, 5, 8)
 EAGERNESS: Final = (0.3, 0.6, 0.9)
+# The share of runs in which nothing is killed, because that erases the state that other bugs need.
+WITHOUT_KILLS: Final = 1 / 3
+# Each fault chooses one limit.  Short faults leave time for more; a restart matters if it precedes
+# a retry, and a hang if it outlasts a lease.
+LONGEST_S: Final = (3, 3, 3, 10, 30)
+DURATION_FACTORS: Final = {"crash": 1 / 3, "poweroff": 1 / 3, "hang": 2}
 # Of this many drawn faults, a site gets the one whose class it has had the least.
 CANDIDATES: Final = 32
-# How much more often a site gets the faults of the pod that runs it, and those that kill a program:
-# for these, the exact moment matters most.
-LOCAL_FACTOR: Final = 3
-KILL_FACTOR: Final = 2
+# How much more often a site gets a class with each of these words: the faults for which the exact
+# moment matters most, and those that are certain to fail a request.
+CLASS_FACTORS: Final = {"here": 3, "crash": 3, "hang": 1.5, "all": 2, "impair": 0.5}
+# The share of repeated classes that begin later than their site.
+DELAYED: Final = 0.25
 # A step must not be due in the iteration of the event loop that drew it.
 MIN_DELAY_US: Final = 2
 
@@ -50,7 +59,7 @@ class Guidance(NamedTuple):
     seed: int
     # For each site of the calm run, the share of the first faults that one of its hits gets.
     calm: Mapping[Site, float]
-    # For each other site, its mean number of hits in the runs that reached it.
+    # For each other site, its mean hits in the runs that reached it, divided by its weight.
     rare: Mapping[Site, float]
     # The classes of the faults that have begun at each site.
     tried: Mapping[Site, Mapping[str, int]]
@@ -61,8 +70,9 @@ class Guidance(NamedTuple):
 
 def class_of(step: Step, pod: str) -> str:
     """Return what a fault has in common with those that are alike for the code of ``pod``."""
-    options = "".join(f" {name}" for name, _ in step.options)
-    return f"{step.fault}{options}{' here' if _involves(step, pod) else ''}"
+    words = [step.fault, *(name for name, _ in step.options)]
+    words += ["all"] if words == ["cut"] and len(step.places) == 1 else []
+    return " ".join([*words, "here"] if _involves(step, pod) else words)
 
 
 def _involves(step: Step, pod: str) -> bool:
@@ -85,13 +95,14 @@ class Reactor:
         self._uniform = uniform
         self._guidance = guidance
         self._targets = targets
+        if uniform() < WITHOUT_KILLS:
+            kinds = [each for each in kinds if not (each in KINDS and KINDS[each].kills)] or kinds
         self._kinds = [kind for kind in kinds for _ in range(WEIGHTS[kind])]
         self._length_s = max(length_s, 0.01)
         self._budget = pick(uniform, BUDGETS)
         self._first_faults = pick(uniform, FIRST_FAULTS)
         self._eagerness = pick(uniform, EAGERNESS)
-        self._longest_s = pick(uniform, LONGEST_FAULTS_S)
-        self._calm_us = uniform() * min(self._length_s / 8, LONGEST_CALM_S) * SECOND
+        self._calm_us = uniform() * min(self._length_s / 30, LONGEST_CALM_S) * SECOND
         self._burst = [*planned]
         self._tries: Counter[Site] = Counter()
         # All sites of one moment share a random number, and at most one fault.
@@ -109,7 +120,7 @@ class Reactor:
             self._burst = []
         active = [each for each in self._burst if each.ends_us > now_us]
         is_focus = site == self._guidance.focus and not self._tries[site]
-        if len(active if is_focus else self._burst) >= MAX_BURST:
+        if len(active) >= MAX_OVERLAP or (len(self._burst) >= MAX_BURST and not is_focus):
             return None
         step = self._draw(site, pod, now_us, active)
         if step is not None:
@@ -129,19 +140,20 @@ class Reactor:
         uniform, tried = self._uniform, self._guidance.tried.get(site, {})
         classes: dict[str, Step] = {}
         for _ in range(CANDIDATES):
-            step, _ = draw_step(uniform, self._targets, self._kinds, now_us, self._longest_s)
+            kind = pick(uniform, self._kinds)
+            longest_s = pick(uniform, LONGEST_S) * DURATION_FACTORS.get(kind, 1)
+            step, _ = draw_step(uniform, self._targets, [kind], now_us, longest_s)
             if not any(self._targets.conflict(step, each) for each in active):
                 classes.setdefault(class_of(step, pod), step)
 
         def cost(name: str) -> float:
-            factor = LOCAL_FACTOR if _involves(classes[name], pod) else 1
-            factor *= KILL_FACTOR if classes[name].kind.kills else 1
-            return (tried.get(name, 0) + uniform()) / factor
+            factor = math.prod(CLASS_FACTORS.get(word, 1) for word in name.split())
+            return (tried.get(name, 0) + 1 - uniform() / 3) / factor
 
         if not classes:
             return None
         chosen, delay_us = min(classes, key=cost), MIN_DELAY_US
-        if chosen in tried and uniform() < 0.5:
+        if chosen in tried and uniform() < DELAYED:
             # Delayed faults reach into libraries and other programs, whose lines are not sites.
             delay_us = int(100 * (self._length_s / 8 * SECOND / 100) ** uniform())
         return classes[chosen]._replace(at_us=now_us + delay_us)
