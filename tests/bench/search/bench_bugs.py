@@ -56,6 +56,7 @@ def tree_cpu_s(pid: int) -> float:
 
 def search(version: Tree, bug: str, seed: int, runs: int, variant: str = "planted") -> Search:
     """Search until the first failure."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs inherit SIG_IGN
     env = {**version.tools().env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     env |= {"SEED": str(seed), "BUG": variant}
     cpu = max(os.sched_getaffinity(0))
