@@ -10,6 +10,7 @@ import random
 import select
 import socket
 import struct
+import threading
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -123,14 +124,13 @@ class Script:
         sock.close()
 
 
-def in_a_pod(seeds: range) -> list[list[str]]:
+def in_a_pod(function: Callable[[], Any]) -> Any:
     results = []
 
     async def idle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None: ...
 
     async def start() -> Any:
-        settle = functools.partial(time.sleep, 0.001)
-        results.extend([await asyncio.to_thread(Script(seed).run, settle) for seed in seeds])
+        results.append(await asyncio.to_thread(function))
         return idle
 
     async def main() -> None:
@@ -141,14 +141,44 @@ def in_a_pod(seeds: range) -> list[list[str]]:
             pass
 
     podwire.run(main, time="virtual")
-    return results
+    return results[0]
 
 
 @pytest.mark.slow
 def test_socket_calls_have_the_results_of_linux() -> None:
     # Loopback delivers during the call that sends.
     expected = [Script(seed).run(lambda: None) for seed in SEEDS]
-    for seed, served, linux in zip(SEEDS, in_a_pod(SEEDS), expected, strict=True):
+    settle = functools.partial(time.sleep, 0.001)
+    results = in_a_pod(lambda: [Script(seed).run(settle) for seed in SEEDS])
+    for seed, served, linux in zip(SEEDS, results, expected, strict=True):
         assert served == linux, f"seed {seed}"
     seen = {line.partition(" ")[2] for lines in expected for line in lines}
     assert seen >= {"bind: EADDRINUSE", "recv: b'dat'", "recv: ECONNRESET", "error: 111"}
+
+
+def receive_with_flags() -> list[object]:
+    def send() -> None:
+        with server:
+            for part in (b"ab", b"cd", b"ef", b"gh", b"i"):
+                time.sleep(0.01)
+                server.sendall(part)
+
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as client,
+    ):
+        server, buffer = listener.accept()[0], bytearray(4)
+        with pytest.raises(BlockingIOError):
+            client.recv(1, socket.MSG_DONTWAIT)
+        (sender := threading.Thread(target=send)).start()
+        results = [
+            client.recv(3, socket.MSG_WAITALL),
+            client.recv_into(buffer, flags=socket.MSG_WAITALL),
+            client.recv(5, socket.MSG_WAITALL),
+        ]
+        sender.join()
+    return results
+
+
+def test_blocking_sockets_obey_the_flags_that_decide_on_waiting() -> None:
+    assert in_a_pod(receive_with_flags) == receive_with_flags() == [b"abc", 4, b"hi"]

@@ -49,6 +49,10 @@ KEEPALIVE_OPTIONS: Final = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE),
     *((socket.IPPROTO_TCP, each) for each in KEEPALIVE),
 )
+FLAGS_AT: Final = {
+    **dict.fromkeys(("recv", "recvfrom", "send"), 1),
+    **dict.fromkeys(("recv_into", "recvfrom_into", "recvmsg", "sendmsg"), 2),
+}
 
 # By inode.
 PLAIN_SOCKETS: Final[dict[int, PlainSocket]] = {}
@@ -306,15 +310,18 @@ class PlainSocket:
         loop, timeout = self.instance.loop, sock.gettimeout()
         is_on_loop = asyncio._get_running_loop() is loop
         deadline = loop.time() + (timeout or 0)
+        flags = _flags(function, args) if timeout is None else 0
         try:
-            if timeout == 0 or not (is_on_loop or isinstance(loop, SimLoop)):
+            never_waits = timeout == 0 or flags & socket.MSG_DONTWAIT
+            if never_waits or not (is_on_loop or isinstance(loop, SimLoop)):
                 return between_pauses(function, sock, *args)
             while True:
                 self.pair.changed.clear()
                 sock.settimeout(0)
                 try:
                     with contextlib.suppress(*WOULD_BLOCK):
-                        return function(sock, *args)
+                        if not flags & socket.MSG_WAITALL or self._has_received(args):
+                            return function(sock, *args)
                 finally:
                     sock.settimeout(timeout)
                 if is_on_loop:
@@ -325,6 +332,25 @@ class PlainSocket:
                     raise TimeoutError("timed out")
         finally:
             self.pair.wake()
+
+    def _has_received(self, args: tuple[Any, ...]) -> bool:
+        """Return whether a call with MSG_WAITALL, whose buffer or size comes first, can end."""
+        size, *rest = args
+        if not isinstance(size, int):
+            size = (rest and rest[0]) or memoryview(size).nbytes
+        if self.pair.queued_bytes() >= size:
+            return True
+        if self.pair.is_full:
+            raise rejected(self.instance, f"MSG_WAITALL for {size} bytes", "receive in a loop")
+        return self.pair.has_eof or not self.pair.is_open
+
+
+def _flags(function: Callable[..., Any], args: tuple[Any, ...]) -> int:
+    """Return the argument ``flags`` of a call of a socket's method."""
+    index = FLAGS_AT.get(getattr(function, "func", function).__name__, len(args))
+    return int(
+        args[index] if index < len(args) else getattr(function, "keywords", {}).get("flags", 0)
+    )
 
 
 def _read_byte(sock: socket.socket) -> bytes:

@@ -75,6 +75,11 @@ class SocketPair(asyncio.Protocol):
         """Whether the far end is open."""
         return self._far.fileno() >= 0
 
+    @property
+    def is_full(self) -> bool:
+        """Whether more input has arrived than the pair can hold."""
+        return bool(self._unread)
+
     def soon(self, callback: Callable[..., object], *args: Any) -> None:
         """Schedule work of the pod's kernel, which also runs while the program is frozen."""
         with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -120,7 +125,7 @@ class SocketPair(asyncio.Protocol):
         transport = self.transport
         if transport is not None:
             self._copy_to_pod(to_end=True)
-            unread = os.read(self._descriptor, size) if (size := self._queued_bytes()) else b""
+            unread = os.read(self._descriptor, size) if (size := self.queued_bytes()) else b""
             transport.stop(unread + self._unread, has_eof=self.has_eof)
             self.transport = None
         return transport
@@ -225,9 +230,10 @@ class SocketPair(asyncio.Protocol):
     def _drain(self) -> bool:
         """See ``PodTransport.drain``."""
         self._copy_to_pod(to_end=True)
-        return bool(self._unread or self._has_discarded_input or self._queued_bytes())
+        return bool(self._unread or self._has_discarded_input or self.queued_bytes())
 
-    def _queued_bytes(self) -> int:
+    def queued_bytes(self) -> int:
+        """Return how much the program can read now."""
         with contextlib.suppress(OSError):  # a thread is closing the descriptor
             if inode(self._descriptor) == self.inode:
                 count = fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4))
