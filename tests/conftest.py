@@ -7,7 +7,6 @@ import logging
 import os
 import signal
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -15,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from podwire.emulator.cluster.client import packet_path
+from tests.support.paths import PEERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,8 +41,6 @@ settings.register_profile(
 )
 settings.load_profile("whole")
 
-# Where .ci/install-peers unpacks the real programs.
-PEERS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "podwire-test-peers")
 if (PEERS / "etcd").is_dir():
     os.environ.setdefault("PODWIRE_TEST_BGP", str(PEERS))
     os.environ.setdefault("PODWIRE_TEST_ETCD", str(PEERS / "etcd/usr/bin/etcd"))

@@ -151,8 +151,8 @@ def test_only_a_passing_run_that_cannot_notice_it_skips_the_teardown(tmp_path: P
     runs = Counter((tmp_path / "log").read_text().splitlines())
     assert runs == {
         "ends True": 4,
-        **{"waits True": 1, "waits False": 4},
-        **{"fails True": 1, "fails False": 4},
+        "waits True": 1, "waits False": 4,
+        "fails True": 1, "fails False": 4,
     }
 
 

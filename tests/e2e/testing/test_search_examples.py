@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.e2e.testing.test_pytest_plugin import run_pytest
-from tests.support.paths import ROOT
+from tests.support.paths import PEERS, ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -42,3 +42,19 @@ def test_only_the_planted_operator_acts_after_a_pause(tmp_path: Path) -> None:
     assert "1 failed, 1 passed" in out, out
     assert re.search(r"FAILED .*\[planted\]", out), out
     assert re.search(r"> +assert terms == sorted\(terms\)", out), out
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("version", "pattern"),
+    [
+        ("4.5.1", r"(?s)assert '(bob|alice)' == '(alice|bob)'.*Shrunk to 1 fault"),
+        ("4.5.5", r"6 runs with [1-9]\d* faults passed"),
+    ],
+)
+def test_the_mixed_up_replies_of_redis_py(tmp_path: Path, version: str, pattern: str) -> None:
+    if not (library := PEERS / f"redis-py-{version}").is_dir():
+        pytest.skip(f"needs redis-py {version}: run .ci/install-peers")
+    files = {"test_it.py": (ROOT / "examples/testing/search/test_redis_client.py").read_text()}
+    _, out = run_pytest(tmp_path, files, "-o", f"pythonpath={library}", "--podwire-explore=6")
+    assert re.search(pattern, out), out
