@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import enum
+import threading
 import traceback
 import weakref
 from dataclasses import dataclass, field
@@ -19,7 +20,6 @@ from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.errors import ErrorLog
 
 if TYPE_CHECKING:
-    import threading
     from collections.abc import Callable, Coroutine
     from concurrent.futures import ThreadPoolExecutor
 
@@ -79,6 +79,8 @@ class Instance:
     signal_handlers: dict[int, Any] = field(default_factory=dict, repr=False)
     # The thread in which a blocking main function runs.
     main_thread: threading.Thread | None = field(default=None, repr=False)
+    # What a signal handler has raised, until that thread has received it.
+    interruption: BaseException | None = field(default=None, repr=False)
     # Whether its application shuts down because of SIGTERM.
     is_terminating: bool = False
     # The container's variables that hide the host's, and the files of its service account.
@@ -87,6 +89,9 @@ class Instance:
     account_files: dict[str, Any] = field(default_factory=dict, repr=False)
     # Its private subclass of each library class that stores a global setting.
     subclasses: dict[type, type] = field(default_factory=dict, repr=False)
+    # The buffered files that it writes, and its SQLite connections.
+    files: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet, repr=False)
+    databases: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet, repr=False)
 
     def context(self) -> contextvars.Context:
         """Return a copy of the current context in which code belongs to this instance."""
@@ -104,6 +109,12 @@ class Instance:
         self.record(error)
         if not isinstance(error, SystemExit):
             self.log("".join(traceback.format_exception(error)))
+
+    def check_interruption(self) -> None:
+        """In the thread of a blocking main function, raise what a signal handler has raised."""
+        if (error := self.interruption) and threading.current_thread() is self.main_thread:
+            self.interruption = None
+            raise error
 
     def freeze(self) -> None:
         """Hold back all tasks, timers and callbacks until ``resume``."""

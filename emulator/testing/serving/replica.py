@@ -144,8 +144,7 @@ class Replica:
     def _exit(self, run: Process, code: int) -> None:
         """End the container because its program has exited."""
         if run is self._living():
-            self._on_exit(run)
-            run.instance.has_crashed = False
+            self._on_exit(run, has_crashed=False)
             text = f"the program of pod/{self._pod} exited with code {code} while it started"
             self._fail_start(PodwireError(text))
             # After the lines that wait for the log.
@@ -158,10 +157,10 @@ class Replica:
         if (run := self._living()) is not None:
             signals.deliver(run.instance, signal.SIGTERM)
 
-    def _on_exit(self, run: Process) -> None:
+    def _on_exit(self, run: Process, *, has_crashed: bool = True) -> None:
         if run is self._living():
             self._is_exiting = True
-            self._kill()
+            self._kill(has_crashed=has_crashed)
 
     async def _check_container(self, run: Process) -> None:
         with contextlib.suppress(TimeoutError):
@@ -214,10 +213,10 @@ class Replica:
                 self._serve(run), name="served.serve", context=self._outside.copy()
             )
 
-    def _kill(self) -> None:
+    def _kill(self, *, has_crashed: bool = True) -> None:
         if run := self._living():
             self._errors.settle()
-            run.instance.has_crashed = not self._is_closing
+            run.instance.has_crashed = has_crashed and not self._is_closing
             run.kill()
         if self._serving is not None:
             self._serving.cancel()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.testing.instances.freezer import can_hold
 from podwire.emulator.testing.serving.failures import ERRORS, EXITS
+from podwire.emulator.testing.serving.files import FILES
 from podwire.emulator.testing.serving.in_cluster import IN_CLUSTER
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
 from podwire.emulator.testing.serving.signals import LOOP_SIGNALS, SIGNALS
@@ -43,7 +44,7 @@ class Replicas:
         """Start all replicas concurrently, and shut them down when the block exits."""
         loop = asyncio.get_running_loop()
         async with contextlib.AsyncExitStack() as stack:
-            hooks = [threads_in_pods(), copied_to_pods(), ERRORS.installed(loop)]
+            hooks = [threads_in_pods(), copied_to_pods(), ERRORS.installed(loop), FILES.installed()]
             hooks += [SIGNALS.installed(), LOOP_SIGNALS.installed(loop), IN_CLUSTER.installed()]
             for each in (*hooks, *([EXITS.installed(loop)] if can_hold(loop) else [])):
                 stack.enter_context(each)
