@@ -16,7 +16,7 @@ from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
 from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods, rejection
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
-from podwire.emulator.testing.serving import signals
+from podwire.emulator.testing.serving import files, signals
 from podwire.emulator.testing.serving.failures import MAIN_TASK
 from podwire.emulator.testing.serving.network.pod import kernel_task
 from podwire.emulator.testing.serving.programs import is_application, is_function, started
@@ -157,7 +157,7 @@ class Process:
     def _call_blocking(self) -> Any:
         self.instance.main_thread = threading.current_thread()
         try:
-            return self._program()  # type: ignore[call-arg]
+            return signals.call_in_process(self._program)  # type: ignore[arg-type]
         finally:
             self.instance.main_thread = None
 
@@ -212,3 +212,6 @@ class Process:
         if not self.killed.done():
             self.killed.set_result(None)
             self.instance.kill()
+            if self.instance.has_crashed:
+                files.roll_back(self.instance)
+                files.drop_buffers(self.instance)

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
 
 EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
+# How long a blocking main function has to receive the exception of a handler.
+INTERRUPT_WITHIN_S: Final = 1.0
 
 
 def deliver(instance: Instance, number: int) -> None:
@@ -35,7 +37,11 @@ def deliver(instance: Instance, number: int) -> None:
             if instance.main_thread is None:
                 _raise_signal(instance, None, number)
             else:  # the handler of a blocking program may block too
-                await asyncio.to_thread(_raise_signal, instance, None, number)
+                await asyncio.to_thread(_handle_for_thread, instance, number)
+                await asyncio.sleep(INTERRUPT_WITHIN_S)
+                if error := instance.interruption:
+                    instance.interruption = None
+                    call_in_process(_raise, error)
         except Exception as error:
             instance.fail(error)
             instance.exit(1)
@@ -43,9 +49,22 @@ def deliver(instance: Instance, number: int) -> None:
     instance.loop.call_soon(lambda: asyncio.create_task(handle()), context=instance.context())
 
 
-def _call(handler: Callable[..., Any], *args: Any) -> None:
+def _handle_for_thread(instance: Instance, number: int) -> None:
     try:
-        handler(*args)
+        if callable(handler := _getsignal(instance, None, number)):
+            handler(int(number), None)
+    except (Exception, KeyboardInterrupt, SystemExit) as error:
+        instance.interruption = error
+
+
+def _raise(error: BaseException) -> None:
+    raise error
+
+
+def call_in_process(function: Callable[..., Any], *args: Any) -> Any:
+    """Call a main function or a signal handler."""
+    try:
+        return function(*args)
     except KeyboardInterrupt:  # it would end the test run
         sys.exit(EXIT_INTERRUPTED)
 
@@ -70,7 +89,7 @@ def _signal(instance: Instance, _: object, number: int, handler: Any) -> Any:
 
 def _raise_signal(instance: Instance, _: object, number: int) -> None:
     if number and callable(handler := _getsignal(instance, None, number)):
-        _call(handler, int(number), None)
+        call_in_process(handler, int(number), None)
 
 
 def _kill(instance: Instance, original: Hook, pid: int, number: int) -> None:
@@ -88,7 +107,9 @@ def _add_handler(instance: Instance, _: Hook, sig: int, callback: Any, *args: An
     if asyncio.iscoroutine(callback) or inspect.iscoroutinefunction(callback):
         raise TypeError("coroutines cannot be used with add_signal_handler()")
     context, call_soon = contextvars.copy_context(), instance.loop.call_soon_threadsafe
-    _signal(instance, None, sig, lambda *_: call_soon(_call, callback, *args, context=context))
+    _signal(
+        instance, None, sig, lambda *_: call_soon(call_in_process, callback, *args, context=context)
+    )
 
 
 def _all_tasks(instance: Instance, original: Hook, loop: Any = None) -> Any:

@@ -34,6 +34,7 @@ def pause_if_stopped() -> None:
         else:
             with (never := _thread.allocate_lock()):
                 never.acquire(timeout=POLL_S)
+    instance.check_interruption()
 
 
 def _sleep(real: Any, seconds: float, /) -> None:

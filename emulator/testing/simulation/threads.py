@@ -69,6 +69,12 @@ class Worker:
         """Whether its program is frozen or dead."""
         return self.owner is not None and self.owner.state is not State.RUNNING
 
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether it must raise the exception of a signal handler."""
+        owner = self.owner
+        return bool(owner and owner.interruption and owner.main_thread is self.thread)
+
     def frame(self) -> FrameType | None:
         """Return the innermost frame of the thread."""
         return sys._current_frames().get(self.thread.ident or 0)
@@ -148,6 +154,8 @@ class Threads:
             _acquire(worker.resumed)
             if worker.is_stopped and not worker.is_released:
                 raise killed_thread()
+            if worker.owner is not None:
+                worker.owner.check_interruption()
         if worker.is_released:
             THREAD.leave()
             if worker.call_began is not None:
@@ -202,7 +210,8 @@ class Threads:
         """Give each thread that can continue one turn; return whether there was one."""
         has_run = False
         for worker in list(self._workers.values()):
-            if not worker.is_stopped and (self.is_past(worker.deadline) or worker.can_continue()):
+            is_due = worker.is_interrupted or self.is_past(worker.deadline)
+            if not worker.is_stopped and (is_due or worker.can_continue()):
                 self._resume(worker)
                 has_run = True
         return has_run
