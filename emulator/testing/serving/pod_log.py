@@ -5,10 +5,12 @@ from __future__ import annotations
 import contextlib
 import copy
 import logging
+import sys
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.instances.errors import has_users_assertion, is_users
-from podwire.emulator.testing.instances.instance import CURRENT, Instance, State
+from podwire.emulator.testing.instances.instance import CURRENT, Instance, State, in_pods
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -45,6 +47,21 @@ def _record_exception(instance: Instance, record: logging.LogRecord) -> None:
         instance.record(error)
 
 
+def _print_error(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> None:
+    """Report the exceptions that the servers of the standard library print instead of logging."""
+    if (error := sys.exception()) is not None:
+        instance.fail(error)
+    original(*args, **options)
+
+
+_PRINTED: Final = PatchSet(
+    {
+        "socketserver.BaseServer: handle_error": in_pods(_print_error),
+        "wsgiref.handlers.BaseHandler: log_exception": in_pods(_print_error),
+    }
+)
+
+
 @contextlib.contextmanager
 def copied_to_pods() -> Generator[None]:
     """Copy the records of served code during a block; blocks may overlap."""
@@ -53,7 +70,8 @@ def copied_to_pods() -> Generator[None]:
     logging.setLogRecordFactory(copying)
     copying.users += 1
     try:
-        yield
+        with _PRINTED.installed():
+            yield
     finally:
         copying.users -= 1
         if not copying.users and logging.getLogRecordFactory() is copying:

@@ -7,9 +7,11 @@ import contextlib
 import logging
 import signal
 import socket
+import socketserver
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
+from wsgiref.simple_server import make_server
 
 import aiohttp
 import pytest
@@ -62,6 +64,19 @@ def programs(fail: Callable[[], Any]) -> dict[str, Any]:
         yield
         task.cancel()
 
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            self.rfile.readline()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+            fail()
+
+    def serve_forever(create: Callable[[], socketserver.BaseServer]) -> Any:
+        def main() -> None:
+            with create() as server:
+                server.serve_forever()
+
+        return lambda: asyncio.to_thread(main)
+
     handler, cancelled = web.Application(), web.Application()
     handler.router.add_get("/", work)
     cancelled.cleanup_ctx.append(cancelling)
@@ -75,6 +90,8 @@ def programs(fail: Callable[[], Any]) -> dict[str, Any]:
         "asgi": asgi,
         "wsgi": lambda environ, start_response: fail(),
         "framework": framework,
+        "socketserver": serve_forever(lambda: socketserver.TCPServer(("", 80), Handler)),
+        "wsgiref": serve_forever(lambda: make_server("", 80, lambda *_: fail())),
     }
 
 
