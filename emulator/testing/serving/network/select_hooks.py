@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import sys
 from traceback import walk_stack
 from typing import Any, Final
 
-from podwire.emulator.testing.instances.instance import in_pods
+from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
+from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.thread_pauses import between_pauses
 from podwire.emulator.testing.simulation.membership import THREAD
 
@@ -20,8 +22,10 @@ def _wait(call: Hook, timeout_s: float | None) -> Any:
     """Return ``call(timeout_s)``; in virtual time, the scheduler repeats ``call(0)`` instead."""
     timeout_s = None if timeout_s is None or timeout_s < 0 else timeout_s
     callers = (frame.f_globals.get("__name__") for frame, _ in walk_stack(sys._getframe()))
-    simulation = THREAD.simulation
-    if simulation is None or timeout_s == 0 or any(each in PROCESS_MODULES for each in callers):
+    if timeout_s == 0 or any(each in PROCESS_MODULES for each in callers):
+        return between_pauses(call, timeout_s)
+    _reject_server_on_loop()
+    if (simulation := THREAD.simulation) is None:
         return between_pauses(call, timeout_s)
     result = call(0)
 
@@ -36,6 +40,16 @@ def _wait(call: Hook, timeout_s: float | None) -> Any:
     if not any(result):
         simulation.threads.wait(is_ready, simulation.loop.time() + (timeout_s or math.inf))
     return result if any(result) else call(0 if THREAD.simulation else timeout_s)
+
+
+def _reject_server_on_loop() -> None:
+    """No connection can arrive while the event loop is blocked."""
+    instance = CURRENT.get()
+    if instance is None or asyncio._get_running_loop() is not instance.loop:
+        return
+    if any(getattr(each, "server", None) for each in instance.sockets):
+        what = "a blocking server on the event loop's thread"
+        raise rejected(instance, what, "serve 'lambda: asyncio.to_thread(main)'")
 
 
 def _select(_: object, original: Hook, r: Any, w: Any, x: Any, timeout: Any = None, /) -> Any:
