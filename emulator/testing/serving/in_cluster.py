@@ -61,7 +61,9 @@ def _names(original: Hook, environ: object) -> Any:
 
 def _own_default(instance: Instance, original: Hook, cls: type, *args: Any) -> Any:
     """``load_incluster_config`` stores the pod's token in a class, which all pods would share."""
-    return original(instance.subclasses.setdefault(cls, type(cls.__name__, (cls,), {})), *args)
+    if cls not in instance.subclasses.values():  # these methods call each other
+        cls = instance.subclasses.setdefault(cls, type(cls.__name__, (cls,), {}))
+    return original(cls, *args)
 
 
 IN_CLUSTER: Final = PatchSet(
