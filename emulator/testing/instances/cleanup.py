@@ -47,14 +47,21 @@ def _trace(frame: Any) -> None:
 def _on_call(frame: Any, *_: object) -> Any:
     instance, code = CURRENT.get(), frame.f_code
     is_crashed = instance is not None and instance.has_crashed and is_users(code.co_filename)
-    # A lock that only ``finally`` releases would otherwise block the next instance forever.
-    is_spared = "release" in code.co_names or code.co_name in HARMLESS
-    return functools.partial(_on_event) if is_crashed and not is_spared else None
+    return functools.partial(_on_event) if is_crashed and code.co_name not in HARMLESS else None
+
+
+def _releases_later(frame: Any) -> bool:
+    """A lock that only ``finally`` releases would otherwise block the next instance forever."""
+    return "release" in frame.f_code.co_names and any(
+        each.argval == "release" and each.positions and each.positions.lineno >= frame.f_lineno
+        for each in dis.get_instructions(frame.f_code)
+    )
 
 
 def _on_event(frame: Any, event: str, _: object) -> None:
     following = frame.f_code.co_code[frame.f_lasti : frame.f_lasti + 4 : 2]
-    if event == "line" and dis.opmap["WITH_EXCEPT_START"] not in following:
+    is_exit = dis.opmap["WITH_EXCEPT_START"] in following
+    if event == "line" and not is_exit and not _releases_later(frame):
         # Python removes a trace function that raises, but outer blocks must be skipped too.
         weakref.finalize(frame.f_trace, _trace, frame)
         raise GeneratorExit if isinstance(sys.exception(), GeneratorExit) else Killed

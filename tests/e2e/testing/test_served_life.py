@@ -304,6 +304,7 @@ def test_crashed_code_releases_its_locks_and_runs_no_cleanup(run: Run) -> None:
             await asyncio.sleep(9999)
         finally:
             manual.release()
+            ran.append("after the release")
 
     async def nested() -> None:
         try:
