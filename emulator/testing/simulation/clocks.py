@@ -8,6 +8,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.testing.instances.instance import CURRENT
 from podwire.emulator.testing.patches.installer import PatchSet
 from podwire.emulator.testing.simulation.membership import THREAD
 
@@ -30,6 +31,8 @@ def _simulation() -> Simulation | None:
     if simulation is None:
         return None
     package = str(sys._getframe(3).f_globals.get("__name__")).partition(".")[0]
+    if package == "asyncio" and THREAD.worker is not None and CURRENT.get() is not None:
+        return simulation  # an event loop in a thread of served code, whose selector is virtual
     if package in _REAL_TIME or (package in _LOCKING and not simulation.threads.is_used):
         return None
     return simulation
