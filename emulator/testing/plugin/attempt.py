@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.testing.instances.errors import failure_of
-from podwire.emulator.testing.labels import TABLES
+from podwire.emulator.testing.labels import LISTENERS, TABLES
 from podwire.emulator.testing.search import lines
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import Outcome
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.emulator.testing.plugin.virtual import VirtualTest
+    from podwire.emulator.testing.search.core.reactor import Site
     from podwire.emulator.testing.search.runs import Run
 
 
@@ -37,6 +38,7 @@ class Attempt:
         self._simulation = self._stack.enter_context(test.start())
         self._effects: SetupEffects | None = None
         self._shares_setup = False
+        self._setup_sites: set[Site] = set()
 
     def run(self) -> Outcome:
         """Return only in the forks."""
@@ -64,6 +66,7 @@ class Attempt:
             served_errors=tuple((each.place, each.text) for each in test.errors),
             reached=plan.reached or {},
             labels=labels,
+            setup_files=frozenset(file for file, line in self._setup_sites if line),
             shares_setup=self._shares_setup,
             needs_teardown=plan.teardown.is_noticed
             or (plan.teardown.has_skipped and failure != ""),
@@ -82,9 +85,11 @@ class Attempt:
     def _observe_setup(self) -> None:
         if self._test.plan.setup_seed is not None:
             self._effects = SetupEffects(self._simulation)
+            LISTENERS.append(self._setup_sites.add)
 
     def _share_setup(self) -> None:
         """Let this and all later runs begin here, if the test allows it."""
+        LISTENERS.clear()
         self._shares_setup = self._effects is not None and self._effects.end()
         if self._shares_setup:
             with member_of(None):

@@ -60,6 +60,8 @@ class Outcome(NamedTuple):
     reached: Mapping[Site, Hits]
     # Whether each label of ``sometimes`` was ever true.
     labels: Mapping[str, bool]
+    # The files whose code ran before the first ``chaos()`` block.
+    setup_files: frozenset[str]
     # Whether later runs can begin at the first ``chaos()`` block.
     shares_setup: bool
     # Whether the result may be different with the teardown that the run skipped.

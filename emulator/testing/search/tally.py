@@ -64,7 +64,9 @@ class Tally:
     def _written_labels(self) -> list[str]:
         """Return the labels in the files whose code has run."""
         found: list[str] = []
-        for file in {self._file, *(file for file, line in self._sites if line)}:
+        assert self._calm is not None
+        files = {file for file, line in self._sites if line}
+        for file in {self._file, *self._calm.setup_files, *files}:
             with contextlib.suppress(OSError, SyntaxError, ValueError):  # generated code
                 found += labels_in(ast.parse(Path(file).read_bytes()), self._test_name)
         return found

@@ -71,7 +71,7 @@ def test_a_search_finds_narrow_windows_and_races_without_hypothesis(tmp_path: Pa
 
 SETUPS = """
     import asyncio, os, random
-    import podwire, pytest
+    import podwire, pytest, early
 
     LOG = os.open("log", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     pytestmark = pytest.mark.podwire(time="virtual", nodes=1, dns=False, explore=6)
@@ -88,6 +88,7 @@ SETUPS = """
     async def test_it(podwire_cluster, name):
         os.write(LOG, f"setup {name}\\n".encode())
         await SETUPS[name]()
+        early.start()
         async with podwire_cluster.chaos(targets=["node-0"], faults=["cut"]) as chaos:
             os.write(LOG, f"drew {name} {random.random()}\\n".encode())
             await asyncio.sleep(1)
@@ -101,9 +102,17 @@ SETUPS = """
 """
 
 
+EARLY = """
+    import podwire
+
+    def start(): pass
+    def never(): podwire.sometimes(True, "early")
+"""
+
+
 def test_runs_share_only_a_setup_that_is_the_same_for_all(tmp_path: Path) -> None:
     options = ("-p", "pytest_cov.plugin", "--cov", ".")
-    code, out = run_pytest(tmp_path, {"test_it.py": SETUPS}, *options)
+    code, out = run_pytest(tmp_path, {"test_it.py": SETUPS, "early.py": EARLY}, *options)
     assert code == 0, out
     assert re.search(r"^test_it.py +\d+ +\d+ +[1-9]\d%", out, re.MULTILINE)
     lines = (tmp_path / "log").read_text().splitlines()
@@ -111,7 +120,7 @@ def test_runs_share_only_a_setup_that_is_the_same_for_all(tmp_path: Path) -> Non
     assert setups.pop("pure") < 7
     assert setups == dict.fromkeys(("random", "thread", "file", "descriptor"), 7)
     assert len({line for line in lines if line.startswith("drew pure")}) >= 4
-    assert out.count("; never true: 'false', 'unreached'\n") == 5
+    assert out.count("; never true: 'early', 'false', 'unreached'\n") == 5
     assert {*re.findall(r"they reached (\d+) line", out)} <= {"1"}, "only the test's lines count"
     assert "each label of sometimes() was true" in out
 
@@ -151,8 +160,10 @@ def test_only_a_passing_run_that_cannot_notice_it_skips_the_teardown(tmp_path: P
     runs = Counter((tmp_path / "log").read_text().splitlines())
     assert runs == {
         "ends True": 4,
-        "waits True": 1, "waits False": 4,
-        "fails True": 1, "fails False": 4,
+        "waits True": 1,
+        "waits False": 4,
+        "fails True": 1,
+        "fails False": 4,
     }
 
 
