@@ -46,8 +46,9 @@ def install_guard() -> None:
     os.register_at_fork(after_in_child=lambda: CURRENT.get() and CURRENT.set(None))
 
 
-def _audit(event: str, args: tuple[Any, ...]) -> None:
-    if event not in EVENTS or (instance := CURRENT.get()) is None:
+def _audit(event: str, args: tuple[Any, ...], events: frozenset[str] = EVENTS) -> None:
+    # Python clears the module's variables when it exits.
+    if event not in events or (instance := CURRENT.get()) is None:
         return
     if event in SOCKET_EVENTS:
         sock, address = args
