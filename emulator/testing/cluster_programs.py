@@ -18,7 +18,13 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.kube.client.pod_references import locate_pod
-from podwire.emulator.kube.client.resource import NODES, PODS, REPLICASETS, SERVICES
+from podwire.emulator.kube.client.resource import (
+    NODES,
+    PODS,
+    REPLICASETS,
+    SERVICEACCOUNTS,
+    SERVICES,
+)
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
@@ -95,6 +101,9 @@ class ClusterPrograms(ClusterObjects):
             kind, name, namespace, port, replicas, grace_period, pre_stop, service_account
         )
         check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
+        if service_account and kind != "Pod":  # only its controller would see the error
+            async with advised(self._api, namespace):
+                await client.get(SERVICEACCOUNTS, namespace, service_account)
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._chaos.teardown.end)
             service = await self._find(SERVICES, namespace, name)
