@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import os
 import signal
 import socket
+import socketserver
+import sqlite3
 import ssl
+import sys
+import threading
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,7 +21,7 @@ import pytest
 from aiohttp import web
 
 import podwire
-from podwire import Cluster, PodwireError, UsageError
+from podwire import ApiError, Cluster, PodwireError, UsageError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.instances.errors import ServedCodeWarning
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
@@ -367,6 +372,7 @@ def test_each_pod_has_its_own_in_cluster_configuration(
     users: dict[str, str] = {}
 
     async def operator() -> None:
+        assert client.Configuration.get_default() is not None
         config.load_incluster_config()
         tokens.append(token := read_account("token"))
         await until(lambda: len(tokens) == 2)
@@ -393,3 +399,120 @@ def test_each_pod_has_its_own_in_cluster_configuration(
         assert tokens[0] != tokens[1]
 
     run(check)
+
+
+@pytest.mark.parametrize(
+    ("handler", "wait", "code"),
+    [
+        (lambda *_: sys.exit(3), lambda: time.sleep(9999), 3),
+        (signal.default_int_handler, lambda: time.sleep(9999), 130),
+        (lambda *_: sys.exit(4), lambda: threading.Event().wait(9), 4),
+    ],
+)
+def test_the_exception_of_a_signal_handler_reaches_a_blocking_worker(
+    run: Run, handler: Any, wait: Callable[[], object], code: int
+) -> None:
+    seen: list[str] = []
+
+    def main() -> None:
+        signal.signal(signal.SIGTERM, handler)
+        try:
+            seen.append("started")
+            wait()
+        finally:
+            seen.append("finally")
+
+    async def check(cluster: Cluster) -> None:
+        finalizers = functools.partial(cluster._api.client.patch, PODS, "default", "worker")
+        async with cluster.serve(main, name="worker"):
+            await until(lambda: seen)
+            await finalizers({"metadata": {"finalizers": ["example.com/exit-code"]}})
+            await cluster.delete("pod/worker")
+            exited = "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}"
+            await cluster.wait("pod/worker", f"{exited}={code}", timeout=60)
+            await finalizers({"metadata": {"finalizers": []}})
+            # In real time, nothing can interrupt an Event.
+            assert seen == ["started", "finally"] or (code == 4 and run is not simulate)
+
+    run(check)
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_a_crash_loses_buffered_writes_and_ends_transactions(
+    run: Run, tmp_path: Path, in_thread: bool
+) -> None:
+    kept: list[Any] = []
+
+    def write() -> None:
+        database = sqlite3.connect(tmp_path / "db", timeout=30, isolation_level=None)
+        database.execute("create table if not exists t(x)")
+        database.execute("begin immediate")
+        database.execute("insert into t values (1)")
+        log = (tmp_path / "log").open("a")
+        log.write("flushed,")
+        log.flush()
+        log.write("buffered,")
+        kept.append((database, log, database.execute("select count(*) from t").fetchone()))
+
+    def blocking() -> None:
+        write()
+        time.sleep(9999)
+
+    async def main() -> None:
+        write()
+        await forever()
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(blocking if in_thread else main, name="writer"):
+            await until(lambda: kept)
+            async with cluster.crash("pod/writer"):
+                pass
+            await until(lambda: len(kept) == 2)
+
+    run(check)
+    for database, log, rows in kept:
+        log.close()
+        with contextlib.suppress(sqlite3.ProgrammingError):  # it belongs to the thread
+            database.close()
+        assert rows == (1,)
+    assert (tmp_path / "log").read_text() == "flushed,flushed,buffered,"
+
+
+def test_a_worker_can_run_its_own_event_loop_in_virtual_time() -> None:
+    replies: list[tuple[int, bytes]] = []
+
+    async def poll() -> None:
+        began_at = time.monotonic()
+        for _ in range(3):
+            await asyncio.sleep(100)
+            reader, writer = await asyncio.open_connection("greeter", 80)
+            replies.append((round(time.monotonic() - began_at), await reader.read()))
+            writer.close()
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            cluster.serve(greet, name="greeter", port=80),
+            cluster.serve(lambda: asyncio.run(poll()), name="worker"),
+        ):
+            await asyncio.sleep(305)
+
+    simulate(check)
+    assert replies == [(seconds, b"greeter") for seconds in (100, 200, 300)]
+
+
+def test_a_blocking_server_on_the_event_loop_and_a_missing_account_are_rejected() -> None:
+    def main() -> None:
+        with socketserver.TCPServer(("", 80), socketserver.BaseRequestHandler) as server:
+            server.serve_forever()
+
+    async def check(cluster: Cluster) -> None:
+        with pytest.warns(ServedCodeWarning), pytest.raises(UsageError, match="to_thread"):
+            async with cluster.serve(main, name="app", port=80):
+                pass
+        with pytest.raises(ApiError, match="nobody"):
+            async with cluster.serve(
+                forever, name="a", kind="Deployment", service_account="nobody"
+            ):
+                pass
+
+    simulate(check)
