@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import gc
 import os
 import signal
 import socket
@@ -14,6 +15,7 @@ import ssl
 import sys
 import threading
 import time
+import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -470,11 +472,10 @@ def test_a_crash_loses_buffered_writes_and_ends_transactions(
             await until(lambda: len(kept) == 2)
 
     run(check)
-    for database, log, rows in kept:
-        log.close()
-        with contextlib.suppress(sqlite3.ProgrammingError):  # it belongs to the thread
-            database.close()
-        assert rows == (1,)
+    with warnings.catch_warnings(action="ignore", category=ResourceWarning):
+        rows = [kept.pop()[2] for _ in range(2)]  # only its thread could close a connection
+        gc.collect()
+    assert rows == [(1,), (1,)]
     assert (tmp_path / "log").read_text() == "flushed,flushed,buffered,"
 
 
