@@ -157,7 +157,7 @@ class Process:
     def _call_blocking(self) -> Any:
         self.instance.main_thread = threading.current_thread()
         try:
-            return signals.call_in_process(self._program)  # type: ignore[arg-type]
+            return signals.call_in_process(self._program)
         finally:
             self.instance.main_thread = None
 
