@@ -1,0 +1,63 @@
+"""The objects that were read from the user's inputs, and what was left out."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+
+def group_of(obj: Object) -> str:
+    """Return the API group of an object, "" for the core group."""
+    return str(obj.get("apiVersion")).rpartition("/")[0]
+
+
+@dataclass(frozen=True)
+class Document:
+    """A valid object, without defaults; ``origin`` is its ``FILE:LINE``."""
+
+    object: Object
+    origin: str
+
+
+@dataclass(frozen=True)
+class Unenforced:
+    """A policy that Podwire does not enforce, or not completely.
+
+    ``selects`` takes the arguments of ``may_select``; None stands for every pod.
+    """
+
+    kind: str
+    namespace: str
+    name: str
+    origin: str
+    reason: str
+    selects: Callable[[Object, Mapping[str, str]], bool] | None = field(
+        default=None, compare=False, repr=False
+    )
+
+    def may_select(self, pod: Object, namespace_labels: Mapping[str, str]) -> bool:
+        """Return whether the policy may apply to a pod; True when in doubt."""
+        return self.selects is None or self.selects(pod, namespace_labels)
+
+
+@dataclass(frozen=True)
+class Inputs:
+    """Everything that was read.  ``documents`` are sorted by kind, namespace and name."""
+
+    documents: tuple[Document, ...]
+    unenforced: tuple[Unenforced, ...]
+    skipped_files: tuple[str, ...]
+    skipped_kinds: Mapping[str, int]
+
+    def of_kind(self, kind: str, group: str | None = None) -> list[Object]:
+        """Return the objects of a kind, of any API group unless ``group`` is given."""
+        return [
+            each.object
+            for each in self.documents
+            if each.object["kind"] == kind and group in (None, group_of(each.object))
+        ]
