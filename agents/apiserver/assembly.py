@@ -73,7 +73,9 @@ class Assembly:
         objects = Objects(cache, store, env.clock.time, env.rng, config.admissions, workers)
         self.objects = objects
         self._install_hooks()
-        self._definitions = Definitions(registry, config.storage_roots, METALLB_DEFINITIONS)
+        self._definitions = Definitions(
+            registry, config.storage_roots, METALLB_DEFINITIONS, config.default_definitions
+        )
         self._definitions.sync(())
         cache.on_change[CUSTOM_RESOURCE_DEFINITION.directory] = self._sync_definitions
         self._nodes = NodeProxy(objects, registry, config.kubelet_token, config.kubelet_ca, env.log)

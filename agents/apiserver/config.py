@@ -148,6 +148,8 @@ class ApiServerConfig:
     # How long pods stay on a node that is not ready (--default-not-ready-toleration-seconds).
     evict_after_s: int = EVICTION_TOLERATION_S
     definitions: tuple[Mapping[str, Any], ...] = ()
+    # Served without being stored, until a stored definition of the same name replaces them.
+    default_definitions: tuple[Mapping[str, Any], ...] = ()
     # What a new cluster has beside what the API server itself needs.
     first_objects: tuple[Mapping[str, Any], ...] = ()
     storage_roots: Mapping[str, StorageRoot] = field(default_factory=dict)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.networkpolicy.core.flows import Flow, Ruling
+    from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
@@ -313,16 +313,18 @@ class Calico(Network):
 
     @classmethod
     def custom_resources(cls) -> Sequence[Resource]:
-        """Its policies, and the sets that they select."""
+        """Its policies with their tiers and sets, and Kubernetes' cluster-wide policies."""
         from podwire.agents.calico.resources.crds import GROUP, VERSION
         from podwire.agents.calico.resources.kinds import KINDS
         from podwire.emulator.kube.client.resource import Resource
+        from podwire.emulator.kube.cluster_policy.kinds import RESOURCES
 
-        names = ("NetworkPolicy", "GlobalNetworkPolicy", "NetworkSet", "GlobalNetworkSet")
-        return [
+        names = ("NetworkPolicy", "GlobalNetworkPolicy", "NetworkSet", "GlobalNetworkSet", "Tier")
+        own = [
             Resource(GROUP, VERSION, KINDS[name].plural, name, KINDS[name].namespaced)
             for name in names
         ]
+        return [*own, *RESOURCES]
 
     @classmethod
     def policy_rulings(
@@ -332,6 +334,13 @@ class Calico(Network):
         from podwire.agents.calico.parts.policy_rulings import rulings
 
         return list(rulings(flow, objects))
+
+    @classmethod
+    def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
+        """Peers that are not emulated, missing tiers and equal priorities."""
+        from podwire.agents.calico.parts.policy_problems import problems
+
+        return list(problems(objects))
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet calico-node."""

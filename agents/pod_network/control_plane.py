@@ -40,6 +40,8 @@ class ControlPlaneNetwork:
     """
 
     definitions: tuple[Mapping[str, Any], ...] = ()
+    # Served without being stored, until a user installs a definition of the same name.
+    default_definitions: tuple[Mapping[str, Any], ...] = ()
     storage_roots: Mapping[str, StorageRoot] = MappingProxyType({})
     admissions: Mapping[str, Admission] = MappingProxyType({})
     # The permissions of ``Network.account``, as in a ClusterRole's ``rules``.

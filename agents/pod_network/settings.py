@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
     from pathlib import Path
 
-    from podwire.agents.networkpolicy.core.flows import Flow, Ruling
+    from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network.command_line import Demo
     from podwire.agents.pod_network.node import Machine, NodeNetwork
@@ -215,6 +215,11 @@ class Network:
 
         ``objects`` has the cluster's objects by kind, and ``custom_resources`` by ``KIND.GROUP``.
         """
+        return ()
+
+    @classmethod
+    def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
+        """Return what ``podwire diagnose`` reports about the network's own kinds of policies."""
         return ()
 
     def system_pod(self) -> SystemPod | None:

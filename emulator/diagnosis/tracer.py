@@ -18,7 +18,7 @@ from podwire.emulator.diagnosis.core.explainers.service_failures import judged
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import services_named
-from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
+from podwire.emulator.diagnosis.core.policies.ineffective import policy_notes
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
@@ -122,7 +122,7 @@ async def trace(
     if finding and finding == reasons.explain(last, evidence, finding):
         notes += finding.effects[:MAX_DECISIONS_SHOWN]
     notes += [each async for each in _unseen_faults(injector, attempt)]
-    notes += (each.cause for each in check_addon_policies(evidence))
+    notes += policy_notes(attempt, evidence)
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
     return Traced(attempt, probes, notes, finding, hidden, evidence.pod_names, evidence)
 

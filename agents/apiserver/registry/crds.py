@@ -263,10 +263,15 @@ class Definitions:
         registry: Registry,
         roots: Mapping[str, StorageRoot] | None = None,
         built_in: Iterable[Object] = (),
+        defaults: Iterable[Mapping[str, Any]] = (),
     ) -> None:
-        """The ``built_in`` definitions are always served, instead of stored ones of their names."""
+        """The ``built_in`` definitions are always served, instead of stored ones of their names.
+
+        The ``defaults`` are served until a stored definition replaces them.
+        """
         self._registry = registry
         self._built_in = {name_of(each): each for each in built_in}
+        self._defaults = {each["metadata"]["name"]: dict(each) for each in defaults}
         self.roots = roots or {}
         # Asks the webhooks of definitions that have one.
         self.converter: Converter | None = None
@@ -287,6 +292,8 @@ class Definitions:
     def sync(self, definitions: Iterable[Object]) -> None:
         """Serve exactly the resources of these definitions, which nobody changes in place."""
         by_name = {name_of(each): each for each in definitions} | self._built_in
+        for name, default in self._defaults.items():
+            by_name[name] = _replacement(default, by_name.get(name, default))
         self._known = {name: (each, self._versions(each)) for name, each in by_name.items()}
         wanted: dict[tuple[str, str, str], ResourceType] = {}
         groups: dict[tuple[str, str], list[_Version]] = {}
@@ -318,8 +325,17 @@ class Definitions:
 
     def documents(self) -> tuple[bytes, ...]:
         """The documents for OpenAPI v2, which built-in definitions would slow for all clusters."""
-        skipped = {each["spec"]["group"] for each in self._built_in.values()}
+        skipped = {each["spec"]["group"] for each in (self._built_in | self._defaults).values()}
         return tuple(each.data for key, each in self._documents.items() if key[0] not in skipped)
+
+
+def _replacement(default: Object, stored: Object) -> Object:
+    """Return the stored definition, with the default's version: its controller reads that one."""
+    (needed,), versions = default["spec"]["versions"], items(stored, "spec", "versions")
+    served = [each for each in versions if each.get("served")]
+    if any(each.get("name") == needed["name"] for each in served):
+        return stored
+    return stored | {"spec": stored["spec"] | {"versions": [*served, needed | {"storage": False}]}}
 
 
 def _document(resources: list[_Version]) -> bytes:

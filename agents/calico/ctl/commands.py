@@ -21,6 +21,7 @@ from podwire.agents.calico.resources.errors import (
     DoesNotExistError,
 )
 from podwire.agents.calico.resources.kinds import KINDS, Kind, kind_named, name_of
+from podwire.agents.calico.resources.validation.policy import CLUSTER_PREFIXES
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery.patch import mergepatch
 
@@ -40,8 +41,11 @@ _REJECTED_AS: Final = {
     "apply": "create or apply",
     "replace": "apply or replace",
 }
-# The prefix of policies that come from Kubernetes.
-KUBERNETES_POLICY: Final = "knp.default."
+# The prefixes of policies that come from Kubernetes, by kind.
+KUBERNETES_POLICIES: Final = {
+    "NetworkPolicy": ("knp.default.",),
+    "GlobalNetworkPolicy": tuple(CLUSTER_PREFIXES.values()),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +84,7 @@ def reject_change(resource: Resource, verb: str) -> None:
     kind, name = resource["kind"], resource["metadata"]["name"]
     if kind == "ClusterInformation":
         reason = "resource is readonly"
-    elif kind == "NetworkPolicy" and name.startswith(KUBERNETES_POLICY):
+    elif name.startswith(KUBERNETES_POLICIES.get(kind, ())):
         reason = "kubernetes network policies must be managed through the kubernetes API"
     else:
         return

@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
 # How soon to try again if a device does not exist yet; it may appear at any moment.
 RETRY_S: Final = 0.25
-# In the keys of NetworkPolicies and GlobalNetworkPolicies.
-_POLICIES: Final = "networkpolicies/"
+# In the keys of NetworkPolicies, GlobalNetworkPolicies and Tiers.
+_POLICIES: Final = ("networkpolicies/", "/tiers/")
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +137,7 @@ class _Felix:
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
             self._read_again()
-            if self._resting is not None and any(_POLICIES in key for key in keys):
+            if self._resting is not None and any(x in key for key in keys for x in _POLICIES):
                 self._resting.reschedule(0)
                 self._resting = None
         elif self._dataplane.elsewhere.changed or self._others.have_changed:

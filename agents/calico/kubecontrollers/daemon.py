@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ipam.ipam import Ipam
+from podwire.agents.calico.kubecontrollers.cluster_policies import ClusterPolicies
 from podwire.agents.calico.kubecontrollers.node import InformerView, NodeController
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
 from podwire.agents.calico.kubecontrollers.warning_events import WarningEvents
@@ -57,12 +58,14 @@ async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> No
         datastore = EtcdDatastore(etcd)
         resources = ResourceClient(datastore, env.clock, env.rng)
         informers = SharedInformers(client, env.log)
+        recorder = EventRecorder(client, env.clock, "calico-kube-controllers", log=env.log)
         policies = PolicyController(
             resources,
             datastore,
             informers,
             env.log,
             on_synced=lambda: env.ready("Kubernetes is mirrored into Calico's datastore"),
+            cluster_policies=ClusterPolicies(informers, recorder),
         )
         nodes = NodeController(
             InformerView(informers, client),
@@ -76,7 +79,6 @@ async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> No
             group.create_task(policies.run(), name="kube-controllers.policies")
             await informers.wait_synced()
             group.create_task(nodes.run(), name="kube-controllers.nodes")
-            recorder = EventRecorder(client, env.clock, "calico-kube-controllers", log=env.log)
             warnings = WarningEvents(datastore, recorder, env.log, config.families)
             group.create_task(recorder.run(), name="kube-controllers.events")
             group.create_task(warnings.run(), name="kube-controllers.warnings")

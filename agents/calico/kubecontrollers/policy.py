@@ -38,6 +38,7 @@ from podwire.etcd.client import EtcdError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from podwire.agents.calico.kubecontrollers.cluster_policies import ClusterPolicies
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
@@ -62,6 +63,7 @@ class PolicyController:
         log: logging.Logger,
         *,
         on_synced: Callable[[], None] = lambda: None,
+        cluster_policies: ClusterPolicies | None = None,
     ) -> None:
         """Create it before the informers run; ``on_synced`` is called after the first sync."""
         self._client = client
@@ -78,11 +80,14 @@ class PolicyController:
         self._pods = informers.informer(PODS)
         for informer in (self._namespaces, self._accounts, self._policies):
             informer.add_handler(self._object_changed)
+        self._converted = cluster_policies.converted if cluster_policies else {}
+        if cluster_policies:
+            cluster_policies.on_change = self._object_changed
         self._nodes = informers.informer(NODES)
         self._nodes.add_handler(self._node_changed)
         self._pods.add_handler(self._owner_changed)
 
-    def _object_changed(self, event: str, old: object, new: object) -> None:
+    def _object_changed(self, *change: object) -> None:
         self._changes.needs_full_sync = True
         self._dirty.set()
 
@@ -144,6 +149,7 @@ class PolicyController:
             tuple(self._policies.lister.list()),
             tuple(self._pods.lister.list()),
             tuple(self._nodes.lister.list()),
+            tuple(self._converted.values()),
         )
         return plan(cluster, items)
 

@@ -11,8 +11,12 @@ from podwire.agents.calico.resources import kinds as resources
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.annotations import annotation_problem
 from podwire.agents.pod_network import ControlPlaneNetwork
+from podwire.emulator.kube.apimachinery.schema.structural import unknown_fields
 from podwire.emulator.kube.client.announcements import NetworkRoutes
 from podwire.emulator.kube.client.resource import Resource
+from podwire.emulator.kube.cluster_policy import validation
+from podwire.emulator.kube.cluster_policy.definitions import DEFINITIONS, SCHEMAS
+from podwire.emulator.kube.cluster_policy.kinds import GROUP as POLICY_GROUP
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -66,8 +70,12 @@ class CalicoControlPlane(ControlPlaneNetwork):
             setting = "serviceLoadBalancerIPs of the BGPConfiguration default"
             self.service_routes = NetworkRoutes(kind, _balancer_ranges, setting)
         self.definitions = crds.definitions()
+        self.default_definitions = DEFINITIONS
         self.storage_roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
-        self.admissions = {crds.GROUP: functools.partial(calico_admission, families=families)}
+        self.admissions = {
+            crds.GROUP: functools.partial(calico_admission, families=families),
+            POLICY_GROUP: cluster_policy_admission,
+        }
 
     def annotation_problem(self, kind: str, key: str, value: str) -> str:
         """See ``ControlPlaneNetwork.annotation_problem``."""
@@ -86,6 +94,15 @@ class CalicoControlPlane(ControlPlaneNetwork):
             plane.kubeconfig, plane.etcd_endpoints, plane.etcd_access, self._families
         )
         await run_kubecontrollers(config, daemon_env(CONTROLLERS))
+
+
+def cluster_policy_admission(new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
+    """Reject a cluster-wide policy that cannot be converted, whichever definition is installed."""
+    if (schema := SCHEMAS.get(str(new.get("kind")))) is None:
+        return Verdict()
+    errors = tuple((e.field, e.value, e.detail or e.body()) for e in validation.errors(new))
+    warnings = (*validation.unenforced(new), *validation.omissions(new))
+    return Verdict(tuple(unknown_fields(new, schema)), errors, warnings)
 
 
 def calico_admission(

@@ -1,19 +1,28 @@
-"""Evaluates Calico's own policies for one flow, to explain a drop."""
+"""Evaluates Calico's policies for one flow, including the converted cluster-wide ones."""
 
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from podwire.agents.calico.felix.core.entities import policy_selector, read_rules
 from podwire.agents.calico.felix.core.state_reader import types_of
 from podwire.agents.calico.kubecontrollers.core import conversion
+from podwire.agents.calico.kubecontrollers.core.cluster_policies import (
+    LAST_PRIORITY,
+    RULE_NAME,
+    RULE_NUMBER,
+    origin_of,
+)
 from podwire.agents.calico.resources.crds import GROUP
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of, spec_of
 from podwire.agents.calico.resources.net import version_of
+from podwire.agents.calico.resources.tiers import DEFAULT, Tier, read_tier, resolve_tiers, tier_name
 from podwire.agents.calico.resources.unenforced import applies_to_workloads
+from podwire.agents.networkpolicy.core import flows
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
 from podwire.emulator.base.commands import Command
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
@@ -25,55 +34,92 @@ if TYPE_CHECKING:
     Objects = Mapping[str, Sequence[dict[str, Any]]]
 
 _PROTOCOLS: Final = {"1": "icmp", "6": "tcp", "17": "udp", "58": "icmp", "icmpv6": "icmp"}
+_ACTIONS: Final[Mapping[str, Literal["allow", "deny", "pass"]]] = {
+    "Allow": "allow",
+    "Deny": "deny",
+    "Pass": "pass",
+}
 _SELECTORS: Final = ("selector", "namespaceSelector", "serviceAccounts")
 
 
 def rulings(flow: Flow, objects: Objects) -> Iterator[Ruling]:
     """Yield the decision of each policy that selects the flow's pod."""
-    own = _label_sets(flow.own, objects)[:1] if flow.own.pod else []
-    for kind in ("GlobalNetworkPolicy", "NetworkPolicy"):
-        for policy in objects.get(f"{kind}.{GROUP}", ()):
-            spec = spec_of(policy)
-            if (
-                not name_of(policy).startswith(conversion.POLICY_PREFIX)
-                and applies_to_workloads(spec)
-                and flow.direction.capitalize() in types_of(spec)
-                and any(map(policy_selector(spec, namespace_of(policy)).matches, own))
-            ):
-                yield _ruling(kind, policy, flow, objects)
+    policies = policies_with_tiers(objects)
+    if not (policies and flow.own.pod):
+        return
+    own = next(label_sets(flow.own, objects))
+    ordered = sorted({DEFAULT, *(tier for _, tier in policies)})
+    ranks = {tier: rank for rank, tier in enumerate(ordered, -ordered.index(DEFAULT))}
+    for policy, tier in policies:
+        spec = spec_of(policy)
+        if (
+            applies_to_workloads(spec)
+            and flow.direction.capitalize() in types_of(spec)
+            and policy_selector(spec, namespace_of(policy)).matches(own)
+        ):
+            ruling = described(policy, tier)._replace(
+                tier=flows.Tier(ranks[tier], tier.passes), rank=_rank(policy, flow)
+            )
+            yield _evaluated(ruling, policy, flow, objects)
 
 
-def _ruling(kind: str, policy: dict[str, Any], flow: Flow, objects: Objects) -> Ruling:
-    spec, name, namespace = spec_of(policy), name_of(policy), namespace_of(policy)
-    order, option = spec.get("order"), () if namespace in ("", "default") else ("-n", namespace)
+def policies_with_tiers(objects: Objects) -> list[tuple[dict[str, Any], Tier]]:
+    """Return all policies, except the copies of Kubernetes' NetworkPolicies, with their tiers."""
+    policies = [
+        policy
+        for kind in ("GlobalNetworkPolicy", "NetworkPolicy")
+        for policy in objects.get(f"{kind}.{GROUP}", ())
+        if not name_of(policy).startswith(conversion.POLICY_PREFIX)
+    ]
+    names = [tier_name(spec_of(each)) for each in policies]
+    tiers = resolve_tiers(map(read_tier, objects.get(f"Tier.{GROUP}", ())), names)
+    return [(policy, tiers[name]) for policy, name in zip(policies, names, strict=True)]
+
+
+def described(policy: dict[str, Any], tier: Tier) -> Ruling:
+    """Return a ruling without a decision that names a policy as its author wrote it."""
+    name, namespace, order = name_of(policy), namespace_of(policy), spec_of(policy).get("order")
+    kind = "NetworkPolicy" if namespace else "GlobalNetworkPolicy"
+    resource, text = f"{kind.lower()}.{GROUP}", "no order" if order is None else f"order {order:g}"
+    if not namespace and (origin := origin_of(name)):
+        kind, name = origin
+        resource, text = kind.lower(), "" if order == LAST_PRIORITY else f"priority {order}"
+    if tier != DEFAULT:
+        text = f"tier {tier.name}, {text}".removesuffix(", ")
+    option = () if namespace in ("", "default") else ("-n", namespace)
+    show = Command("kubectl", (*option, "get", resource, name, "-o", "yaml"))
+    return Ruling(f"Calico {kind}" if namespace else kind, name, namespace, str(show), order=text)
+
+
+def _rank(policy: dict[str, Any], flow: Flow) -> float:
+    """Return a policy's order relative to those from Kubernetes, which share a name prefix."""
+    name, namespace, order = name_of(policy), namespace_of(policy), spec_of(policy).get("order")
     rank = math.inf if order is None else order - conversion.POLICY_ORDER
-    # Policies of equal order are sorted by name; those from Kubernetes share a prefix.
     theirs = f"{flow.own.namespace}/{conversion.POLICY_PREFIX}"
     mine = f"{namespace}/{name}" if namespace else name
-    ruling = Ruling(
-        "Calico NetworkPolicy" if namespace else kind,
-        name,
-        namespace,
-        str(Command("kubectl", (*option, "get", f"{kind.lower()}.{GROUP}", name, "-o", "yaml"))),
-        rank=rank or math.copysign(math.ulp(0), -1 if mine < theirs else 1),
-        order="no order" if order is None else f"order {order:g}",
-    )
-    near = []
-    for number, written in enumerate(spec.get(flow.direction) or (), 1):
+    return rank or math.copysign(math.ulp(0), -1 if mine < theirs else 1)
+
+
+def _evaluated(ruling: Ruling, policy: dict[str, Any], flow: Flow, objects: Objects) -> Ruling:
+    near, name, namespace = [], name_of(policy), namespace_of(policy)
+    ruling = ruling._replace(sort_name=f"{namespace}/{name}" if namespace else name)
+    for number, written in enumerate(spec_of(policy).get(flow.direction) or (), 1):
         for rule in read_rules([written], namespace, version_of(flow.source.ip)):
             misses = tuple(_misses(rule, written, flow, objects))
-            if not misses and rule.action != "Log":
-                # Pass leaves the decision to the namespace's profile, which allows everything.
-                is_denied = rule.action == "Deny"
-                return ruling._replace(action="deny" if is_denied else "allow", rule=number)
+            if not misses and rule.action in _ACTIONS:
+                origin = dig(written, "metadata", "annotations") if origin_of(name) else None
+                return ruling._replace(
+                    action=_ACTIONS[rule.action],
+                    rule=int((origin or {}).get(RULE_NUMBER, number)),
+                    rule_name=(origin or {}).get(RULE_NAME, ""),
+                )
             if rule.action in ("Allow", "Pass"):
                 near.append(misses)
     return ruling._replace(misses=min(near, key=distance, default=()))
 
 
-def _label_sets(end: End, objects: Objects) -> list[Mapping[str, str]]:
-    """Return the labels of the endpoint and of the network sets that have an address."""
-    found: list[Mapping[str, str]] = []
+def label_sets(end: End, objects: Objects) -> Iterator[Mapping[str, str]]:
+    """Yield the labels of the endpoint and then of the network sets that have an address."""
     if end.pod is not None:
         labels = conversion.endpoint_labels(dict(end.pod))
         namespace = {"metadata": {"name": end.namespace, "labels": end.namespace_labels}}
@@ -86,15 +132,12 @@ def _label_sets(end: End, objects: Objects) -> list[Mapping[str, str]]:
         ]
         for profile in profiles:
             labels = spec_of(profile)["labelsToApply"] | labels
-        found.append(labels)
+        yield labels
     for kind in ("NetworkSet", "GlobalNetworkSet"):
         for each in objects.get(f"{kind}.{GROUP}", ()):
             if any(map(end.is_in, spec_of(each).get("nets") or ())):
                 name = namespace_of(each)
-                found.append(
-                    {**labels_of(each), **({conversion.NAMESPACE_LABEL: name} if name else {})}
-                )
-    return found
+                yield {**labels_of(each), **({conversion.NAMESPACE_LABEL: name} if name else {})}
 
 
 def _misses(
@@ -134,7 +177,7 @@ def _address_misses(
         nets = ", ".join(entity.nets) or "addresses"
         nets += f" except {', '.join(entity.not_nets)}" if entity.not_nets else ""
         yield Miss(2, f"{word} {nets}", f"{end.name} has the address {end.ip}", f"Allow {end.ip}")
-    labels = _label_sets(end, objects)
+    labels = [*label_sets(end, objects)] if entity.selector or entity.not_selector else []
     found = f"{end.name} is not a pod"
     if end.pod is not None:
         found = f"{end.name} has {labels_text(end.labels)} in namespace {end.namespace}"

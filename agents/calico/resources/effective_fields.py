@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.kinds import name_of, namespace_of, spec_of
 from podwire.agents.calico.resources.known_fields import SPECS
 from podwire.agents.calico.resources.net import version_of
+from podwire.agents.calico.resources.tiers import BUILT_IN
 from podwire.agents.calico.resources.unenforced import unenforced
 from podwire.agents.calico.resources.validation.bgp import peer_address
 from podwire.emulator.kube.apimachinery.fielderrors import dotted
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 MAX_WARNINGS: Final = 200
 _MAX_NAME: Final = 100
 
-# ``unenforced`` has the warnings about tiers, host endpoints and single rules.
+# ``unenforced`` has the warnings about host endpoints and single rules.
 _POLICY: Final = "tier order selector types serviceAccountSelector ingress egress"
 _PER_NODE_BGP: Final = (
     "listenPort ignoredInterfaces communities prefixAdvertisements serviceClusterIPs "
@@ -61,6 +62,7 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
         ),
         "GlobalNetworkPolicy": f"{_POLICY} namespaceSelector doNotTrack preDNAT applyOnForward",
         "NetworkPolicy": _POLICY,
+        "Tier": "order defaultAction",
         "NetworkSet": "nets",
         "GlobalNetworkSet": "nets",
         "Profile": "ingress egress labelsToApply",
@@ -87,7 +89,6 @@ AS_EMULATED: Final[Mapping[str, Mapping[str, object]]] = {
     },
     "BGPConfiguration": {"logSeverityScreen": "Info", "bindMode": "None"},
     "IPPool": {"nat-outgoing": False},
-    "Tier": {"defaultAction": "Deny"},
 }
 # The effective fields that need an IP version, by kind and version.
 _OF_FAMILY: Final = {
@@ -130,7 +131,7 @@ def warnings_about(resource: Resource, families: Collection[int] = (4,)) -> tupl
 
 def _findings(resource: Resource) -> Iterator[str]:
     kind, name, spec = str(resource.get("kind")), name_of(resource), spec_of(resource)
-    if kind == "HostEndpoint" or (kind == "Tier" and name != "default"):
+    if kind == "HostEndpoint":
         return  # ``unenforced`` warns about the whole resource.
     effective = EFFECTIVE.get(kind, frozenset())
     if kind in ("FelixConfiguration", "BGPConfiguration") and name != "default":
@@ -140,6 +141,9 @@ def _findings(resource: Resource) -> Iterator[str]:
         if kind == "BGPConfiguration":
             effective = frozenset(_PER_NODE_BGP.split())
     known, same = SPECS.get(kind), AS_EMULATED.get(kind, {})
+    if kind == "Tier" and (fixed := BUILT_IN.get(name)):
+        effective = frozenset()
+        same = {"order": fixed.order, "defaultAction": "Pass" if fixed.passes else "Deny"}
     # Unknown fields have their own error or warning.
     given = {
         key: value

@@ -27,11 +27,6 @@ def _findings(resource: Resource) -> Iterator[str]:
             f"HostEndpoint {name_of(resource)}: policy is enforced only on workload endpoints, "
             "not on host endpoints"
         )
-    elif kind == "Tier" and name_of(resource) != "default":
-        yield (
-            f"Tier {name_of(resource)}: only the default tier is supported; other tiers are not "
-            "evaluated"
-        )
     elif kind in _POLICIES:
         namespace = namespace_of(resource)
         name = f"{namespace}/{name_of(resource)}" if namespace else name_of(resource)
@@ -51,18 +46,11 @@ def _of_policy(label: str, spec: Mapping[str, Any]) -> Iterator[str]:
             f"{label}: applyOnForward acts on host endpoints, which are not enforced; "
             "its rules apply to workloads"
         )
-    if not in_default_tier(spec):
-        yield f"{label}: only the default tier is supported, not {spec['tier']}"
-
-
-def in_default_tier(spec: Mapping[str, Any]) -> bool:
-    """Whether a policy is in the default tier, the only one that is supported."""
-    return spec.get("tier", "default") in (None, "", "default")
 
 
 def applies_to_workloads(spec: Mapping[str, Any]) -> bool:
     """Whether a policy applies to workloads' packets."""
-    return in_default_tier(spec) and not (spec.get("preDNAT") or spec.get("doNotTrack"))
+    return not (spec.get("preDNAT") or spec.get("doNotTrack"))
 
 
 def reject_unsupported_rules(resource: Resource) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -87,23 +87,54 @@ class Miss(NamedTuple):
     remedy: str = ""
 
 
+class Tier(NamedTuple):
+    """A group of policies.  Tiers are evaluated by ``rank``, where that of NetworkPolicies has 0.
+
+    If no rule matches, a tier drops the packet, unless it ``passes`` it to the next one.
+    """
+
+    rank: int = 0
+    passes: bool = False
+
+
+DEFAULT_TIER: Final = Tier()
+
+
+class Problem(NamedTuple):
+    """A finding of a network about its policies; ``subject`` is a kind, name and namespace."""
+
+    kind: str
+    cause: str
+    remedy: str
+    subject: tuple[str, str, str]
+    is_note: bool = False
+
+
 class Ruling(NamedTuple):
     """What one policy that selects a flow's pod decides.
 
     ``action`` is that of the first matching rule, whose number is ``rule``.  If no rule matches,
     it is "", and ``misses`` are those of the closest allowing rule.  Policies are evaluated by
-    ``rank``, where Kubernetes' own have 0; ``order`` is the policy's own term for that.
+    ``tier`` and ``rank``, where NetworkPolicies have 0; ``order`` is the policy's own term for
+    that.  ``verdicts.decisive`` sets ``context``, clauses about the other policies, and ``passed``
+    if the policy allows the flow only because no later tier decides.
     """
 
     kind: str
     name: str
     namespace: str
     show_command: str
-    action: Literal["allow", "deny", ""] = ""
+    action: Literal["allow", "deny", "pass", ""] = ""
     rule: int = 0
     misses: tuple[Miss, ...] = ()
     rank: float = 0
     order: str = ""
+    tier: Tier = DEFAULT_TIER
+    # Orders the policies of equal rank, if their names do not.
+    sort_name: str = ""
+    rule_name: str = ""
+    context: str = ""
+    passed: bool = False
 
     def __str__(self) -> str:
         prefix = "" if self.namespace in ("", "default") else f"{self.namespace}/"

@@ -10,6 +10,7 @@ from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labe
 from podwire.agents.networkpolicy.core.model import Block
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text.phrases import listed
+from podwire.emulator.base.text.typos import is_typo, similar
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
 
 if TYPE_CHECKING:
@@ -49,6 +50,19 @@ def relevant_labels(selector: Labels, labels: Mapping[str, str]) -> str:
     keys, values = [term.key for term in terms], {each for term in terms for each in term.values}
     found = {key: value for key, value in labels.items() if key in keys or value in values}
     return labels_text(found) if found else f"no label {listed(keys, MAX_LISTED)}"
+
+
+def is_near_miss(policy: Policy, labels: Mapping[str, str]) -> bool:
+    """Whether each unmet term differs from one of a pod's labels by a slip in its key or value."""
+    return all(
+        term.operator == "in"
+        and any(
+            is_typo(value, each) if key == term.key else value == each and similar(key, [term.key])
+            for key, value in labels.items()
+            for each in term.values
+        )
+        for term in policy.pods.unmet(labels)
+    )
 
 
 def _described(plural: str, selector: Labels) -> str:

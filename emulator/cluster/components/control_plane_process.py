@@ -136,6 +136,7 @@ def controlplane_config(
         tokens=tokens,
         node_port_range=plan.spec.node_ports,
         definitions=network.definitions,
+        default_definitions=network.default_definitions,
         first_objects=first_objects(
             credentials.ca.read_text(), plan.spec.era.controllers, plan.spec.addons
         ),
@@ -145,7 +146,10 @@ def controlplane_config(
         not_emulated=functools.partial(
             findings,
             network,
-            own_groups={each["spec"]["group"] for each in network.definitions},
+            own_groups={
+                each["spec"]["group"]
+                for each in (*network.definitions, *network.default_definitions)
+            },
             has_routers=has_routers,
             has_ipv6=6 in plan.spec.families,
         ),

@@ -189,6 +189,8 @@ class FindingKind(StrEnum):
     POLICY_MASQUERADE = "policy-masquerade"  # Masquerading hides an allowed source.
     POLICY_FAMILY = "policy-family"  # An ipBlock covers only one IP family.
     POLICY_SELECTS_NO_POD = "policy-selects-no-pod"  # A policy selects no pod.
+    POLICY_OVERLAP = "policy-overlap"  # Cluster-wide policies for one pod have the same priority.
+    POLICY_TIER_MISSING = "policy-tier-missing"  # A policy is in a tier that does not exist.
     POLICY_UNENFORCED = "policy-unenforced"  # The pod network does not enforce a policy.
     # Unknown causes
     NOT_CHECKED = "not-checked"  # A machine did not follow the connections through it (a note).

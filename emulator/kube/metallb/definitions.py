@@ -4,102 +4,90 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.kube.apimachinery.schema.builders import (
+    SELECTOR,
+    TEXT,
+    TEXTS,
+    array,
+    number,
+    record,
+)
 from podwire.emulator.kube.metallb import kinds
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
-
-def _fields(required: str = "", /, **properties: Object) -> Object:
-    schema: Object = {"type": "object", "properties": properties}
-    return schema | {"required": required.split()} if required else schema
-
-
-def _list(item: Object) -> Object:
-    return {"type": "array", "items": item}
-
-
-def _number(low: int, high: int = (1 << 32) - 1) -> Object:
-    return {"type": "integer", "minimum": low, "maximum": high}
-
-
-_TEXT: Final = {"type": "string"}
-_TEXTS: Final = _list(_TEXT)
 _FLAG: Final = {"type": "boolean"}
 _INTEGER: Final = {"type": "integer"}
-_SELECTOR: Final = _fields(
-    matchLabels={"type": "object", "additionalProperties": _TEXT},
-    matchExpressions=_list(_fields("key operator", key=_TEXT, operator=_TEXT, values=_TEXTS)),
-)
-_SELECTORS: Final = _list(_SELECTOR)
+_SELECTORS: Final = array(SELECTOR)
 _SCOPE: Final = {
-    "ipAddressPools": _TEXTS,
+    "ipAddressPools": TEXTS,
     "ipAddressPoolSelectors": _SELECTORS,
     "nodeSelectors": _SELECTORS,
     "serviceSelectors": _SELECTORS,
 }
-_MILLISECONDS: Final = _number(10, 60_000)
+_MILLISECONDS: Final = number(10, 60_000)
 
 _SPECS: Final = {
-    kinds.POOLS: _fields(
+    kinds.POOLS: record(
         "addresses",
-        addresses=_TEXTS,
+        addresses=TEXTS,
         autoAssign={**_FLAG, "default": True},
         avoidBuggyIPs={**_FLAG, "default": False},
-        serviceAllocation=_fields(
+        serviceAllocation=record(
             priority=_INTEGER,
-            namespaces=_TEXTS,
+            namespaces=TEXTS,
             namespaceSelectors=_SELECTORS,
             serviceSelectors=_SELECTORS,
         ),
     ),
-    kinds.L2_ADVERTISEMENTS: _fields(
+    kinds.L2_ADVERTISEMENTS: record(
         **_SCOPE,
-        interfaces=_TEXTS,
-        preferredNodeSelectors=_list(
-            _fields("preference weight", preference=_SELECTOR, weight=_number(1, 100))
+        interfaces=TEXTS,
+        preferredNodeSelectors=array(
+            record("preference weight", preference=SELECTOR, weight=number(1, 100))
         ),
     ),
-    kinds.BGP_ADVERTISEMENTS: _fields(
+    kinds.BGP_ADVERTISEMENTS: record(
         **_SCOPE,
         aggregationLength={**_INTEGER, "minimum": 1, "default": 32},
         aggregationLengthV6={**_INTEGER, "default": 128},
-        localPref=_number(0),
-        communities=_TEXTS,
-        peers=_TEXTS,
+        localPref=number(0),
+        communities=TEXTS,
+        peers=TEXTS,
     ),
-    kinds.COMMUNITIES: _fields(communities=_list(_fields(name=_TEXT, value=_TEXT))),
-    kinds.BFD_PROFILES: _fields(
+    kinds.COMMUNITIES: record(communities=array(record(name=TEXT, value=TEXT))),
+    kinds.BFD_PROFILES: record(
         receiveInterval=_MILLISECONDS,
         transmitInterval=_MILLISECONDS,
         echoInterval=_MILLISECONDS,
-        detectMultiplier=_number(2, 255),
+        detectMultiplier=number(2, 255),
         echoMode=_FLAG,
         passiveMode=_FLAG,
-        minimumTtl=_number(1, 254),
+        minimumTtl=number(1, 254),
     ),
-    kinds.PEERS: _fields(
+    kinds.PEERS: record(
         "myASN",
-        myASN=_number(0),
-        peerASN=_number(0),
-        localASN=_number(1),
-        dynamicASN={**_TEXT, "enum": ["internal", "external"]},
-        peerAddress=_TEXT,
-        peerPort={**_number(1, 16_384), "default": 179},
-        interface=_TEXT,
-        sourceAddress=_TEXT,
-        routerID=_TEXT,
-        holdTime=_TEXT,
-        keepaliveTime=_TEXT,
-        connectTime=_TEXT,
+        myASN=number(0),
+        peerASN=number(0),
+        localASN=number(1),
+        dynamicASN={**TEXT, "enum": ["internal", "external"]},
+        peerAddress=TEXT,
+        peerPort={**number(1, 16_384), "default": 179},
+        interface=TEXT,
+        sourceAddress=TEXT,
+        routerID=TEXT,
+        holdTime=TEXT,
+        keepaliveTime=TEXT,
+        connectTime=TEXT,
         nodeSelectors=_SELECTORS,
-        password=_TEXT,
-        passwordSecret=_fields(name=_TEXT, namespace=_TEXT),
-        bfdProfile=_TEXT,
+        password=TEXT,
+        passwordSecret=record(name=TEXT, namespace=TEXT),
+        bfdProfile=TEXT,
         enableGracefulRestart=_FLAG,
         ebgpMultiHop=_FLAG,
-        vrf=_TEXT,
+        vrf=TEXT,
         disableMP={**_FLAG, "default": False},
         dualStackAddressFamily={**_FLAG, "default": False},
     ),
@@ -136,13 +124,13 @@ _COLUMNS: Final = {
 
 def _definition(resource: Resource) -> Object:
     spec, is_pool = _SPECS[resource], resource is kinds.POOLS
-    schema = _fields(
+    schema = record(
         "spec" if is_pool else "",
-        apiVersion=_TEXT,
-        kind=_TEXT,
+        apiVersion=TEXT,
+        kind=TEXT,
         metadata={"type": "object"},
         spec=spec,
-        status=_fields(**dict.fromkeys(_COUNTERS if is_pool else (), _INTEGER)),
+        status=record(**dict.fromkeys(_COUNTERS if is_pool else (), _INTEGER)),
     )
     columns = [
         {

@@ -61,7 +61,6 @@ async def test_policies_of_other_networks(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     policies = [
-        await define(cluster, "policy.networking.k8s.io", "ClusterNetworkPolicy", namespaced=False),
         await define(cluster, "cilium.io", "CiliumNetworkPolicy"),
         await define(cluster, "crd.antrea.io", "NetworkPolicy"),
     ]
@@ -82,12 +81,20 @@ async def test_policies_of_other_networks(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=1, network="flannel")
-async def test_calicos_policies_on_another_network(podwire_cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    ("group", "kind"),
+    [
+        ("crd.projectcalico.org", "GlobalNetworkPolicy"),
+        ("policy.networking.k8s.io", "ClusterNetworkPolicy"),
+    ],
+)
+async def test_calicos_policies_on_another_network(
+    podwire_cluster: Cluster, group: str, kind: str
+) -> None:
     cluster = podwire_cluster
-    policy = await define(cluster, "crd.projectcalico.org", "GlobalNetworkPolicy", namespaced=False)
-    await put(cluster, policy, "deny")
+    await put(cluster, await define(cluster, group, kind, namespaced=False), "deny")
     for texts in (await warnings(cluster, "NotEmulated"), await causes(cluster)):
-        assert ["(crd.projectcalico.org) has no effect" in text for text in texts] == [True]
+        assert [f"({group}) has no effect" in text for text in texts] == [True]
 
 
 def conditions(**statuses: str) -> Object:

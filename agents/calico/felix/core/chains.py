@@ -1,8 +1,8 @@
 """The chains of the raw, mangle, nat and filter tables; pure.
 
 A packet between two workloads of a node passes the sender's chain cali-fw-…, then the receiver's
-cali-tw-….  Each checks conntrack, then the policies in order, then the profiles, then drops.
-Source: felix/rules/{static,endpoints,dispatch,nat}.go of Calico 3.20 to 3.28.
+cali-tw-….  Each checks conntrack, then the policies tier by tier, then the profiles, then
+drops.  Source: felix/rules/{static,endpoints,dispatch,nat}.go of Calico 3.20 to 3.28.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from podwire.agents.calico.felix.core.rules import (
     ACCEPT_MARK,
     ALL_MARKS,
     DROP,
-    PASS_MARK,
     RETURN,
     SCRATCH_0,
     Chain,
@@ -33,6 +32,7 @@ from podwire.agents.calico.felix.core.rules import (
     mark_set,
     set_mark,
 )
+from podwire.agents.calico.felix.core.tier_rules import tier_rules
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.steps import ChainNote
 
@@ -182,11 +182,8 @@ def filter_table(state: State, sets: RequiredSets) -> TableRules:
     """The filter table: chains of policies, profiles and workloads, and the dispatch to them."""
     locals_ = state.local_endpoints()
     applied = {each.interface: policies_of(state, each) for each in locals_}
-    used = [
-        policy
-        for policy in state.policies
-        if any(policy in both for each in applied.values() for both in each)
-    ]
+    selecting = {policy.name for each in applied.values() for both in each for policy in both}
+    used = [policy for policy in state.policies if policy.name in selecting]
     profile_names = dict.fromkeys(name for each in locals_ for name in each.profiles)
     by_name = {profile.name: profile for profile in state.profiles}
     chains = [_forward(), _input(state), _workload_to_host(state), _output(state)]
@@ -287,14 +284,7 @@ def _endpoint_chain(
             ),
             Rule("-p 4", DROP, "Drop IPinIP encapped packets originating in workloads"),
         ]
-    if policies:
-        rules.append(Rule(action=clear_mark(PASS_MARK), comment="Start of policies"))
-        for policy in policies:
-            rules += [
-                Rule(mark_clear(PASS_MARK), jump(names.limited(policy_prefix, policy.name))),
-                Rule(mark_set(ACCEPT_MARK), RETURN, "Return if policy accepted"),
-            ]
-        rules.append(Rule(mark_clear(PASS_MARK), DROP, "Drop if no policies passed packet"))
+    rules += tier_rules(state, policies, policy_prefix)
     for profile in endpoint.profiles:
         rules += [
             Rule(action=jump(names.limited(profile_prefix, profile))),
@@ -468,8 +458,11 @@ def mangle_table() -> TableRules:
 # What the chains are about -------------------------------------------------------------------
 
 
-def chain_notes(state: State) -> dict[str, ChainNote]:
-    """The policy, profile or workload of each chain, by table and chain, for traces."""
+def chain_notes(state: State, chains: Sequence[Chain]) -> dict[str, ChainNote]:
+    """The policy, profile or workload of each chain, by table and chain, for traces.
+
+    A rule of the filter table's ``chains`` that needs a separate note has its number appended.
+    """
     notes: dict[str, ChainNote] = {}
     for policy in state.policies:
         for prefix, word in ((names.POLICY_IN, "ingress"), (names.POLICY_OUT, "egress")):
@@ -491,6 +484,12 @@ def chain_notes(state: State) -> dict[str, ChainNote]:
             if consulted:
                 text += f"; policies {', '.join(consulted)}"
             notes[names.limited(prefix, each.interface)] = ChainNote(text, policies=consulted)
-    by_table = {f"filter {chain}": note for chain, note in notes.items()}
+    for chain in chains:
+        for number, rule in enumerate(chain.rules, 1):
+            if rule.policies is not None:
+                notes[f"{chain.name} {number}"] = ChainNote(
+                    notes[chain.name].text, "", rule.policies
+                )
+    by_table = {f"filter {name}": note for name, note in notes.items()}
     by_table[f"raw {names.PREROUTING}"] = ChainNote("a workload may send only from its own address")
     return by_table

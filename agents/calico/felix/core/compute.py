@@ -58,9 +58,8 @@ def compute(state: State) -> Desired:
         "nat": nat_table(state),
         "filter": filter_table(state, wanted),
     }
-    return Desired(
-        tables, _sets(state, wanted), network_of(state), chain_notes(state), state.rejected
-    )
+    notes = chain_notes(state, tables["filter"].chains)
+    return Desired(tables, _sets(state, wanted), network_of(state), notes, state.rejected)
 
 
 def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:

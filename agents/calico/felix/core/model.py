@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from podwire.agents.calico.resources.selector import Selector
+    from podwire.agents.calico.resources.tiers import Tier
     from podwire.emulator.net.addr import Prefix
 
 INTERFACE_PREFIX: Final = "cali"
@@ -97,10 +98,11 @@ class Policy:
     types: tuple[str, ...]
     ingress: tuple[PolicyRule, ...] = ()
     egress: tuple[PolicyRule, ...] = ()
+    tier: str = "default"
 
     @property
     def sort_key(self) -> tuple[float, str]:
-        """Sorts policies in the order in which they apply."""
+        """Sorts the policies of one tier in the order in which they apply."""
         return (float("inf") if self.order is None else self.order, self.name)
 
 
@@ -169,6 +171,7 @@ class Host:
 class State:
     """Everything that felix knows of one IP version.
 
+    ``policies`` are in the order of their evaluation, and ``tiers`` are the stored ones.
     ``rejected`` are warnings about what it does not enforce.
     """
 
@@ -184,6 +187,7 @@ class State:
     network_sets: tuple[NetworkSet, ...] = ()
     rejected: tuple[str, ...] = ()
     version: int = 4
+    tiers: tuple[Tier, ...] = ()
 
     def local_endpoints(self) -> list[Endpoint]:
         """This node's endpoints that have a device, sorted by its name."""

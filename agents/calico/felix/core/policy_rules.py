@@ -106,7 +106,7 @@ class _Direction:
 
 
 def _is_number(port: str) -> bool:
-    return port[:1].isdigit()
+    return port.partition(":")[0].isdigit()
 
 
 def split_ports(ports: Sequence[str]) -> list[str]:
@@ -233,12 +233,13 @@ def _action_rules(action: str, match: str, log_prefix: str) -> list[Rule]:
         case "Allow":
             return _marked(match, ACCEPT_MARK)
         case "Pass":
-            return _marked(match, PASS_MARK)
+            # A trace must not report that the policy admits the packet.
+            return _marked(match, PASS_MARK, ())
         case "Deny":
             return [Rule(match, DROP)]
     return [Rule(match, f'--jump LOG --log-prefix "{log_prefix}: " --log-level 5')]
 
 
-def _marked(match: str, mark: int) -> list[Rule]:
+def _marked(match: str, mark: int, policies: tuple[str, ...] | None = None) -> list[Rule]:
     """Set a mark and return to the calling chain."""
-    return [Rule(match, set_mark(mark)), Rule(mark_set(mark), RETURN)]
+    return [Rule(match, set_mark(mark), "", policies), Rule(mark_set(mark), RETURN, "", policies)]

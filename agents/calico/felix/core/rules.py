@@ -29,11 +29,15 @@ RETURN: Final = "--jump RETURN"
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One rule: its match, its action and its comment."""
+    """One rule: its match, its action and its comment.
+
+    ``policies`` replaces, for traces of this rule, the policies that its chain's note names.
+    """
 
     match: str = ""
     action: str = ""
     comment: str = ""
+    policies: tuple[str, ...] | None = None
 
     def rendered(self, prefix: str) -> str:
         """The rule as it follows ``-A CHAIN``; ``prefix`` (the hash comment) comes first."""

@@ -36,6 +36,7 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
 )
 from podwire.agents.calico.resources.net import nets_of_version, read_cidr, read_ip, version_of
+from podwire.agents.calico.resources.tiers import Tier, read_tier, resolve_tiers, tier_name
 from podwire.agents.calico.resources.unenforced import applies_to_workloads, unenforced
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.base.errors import UsageError
@@ -53,7 +54,7 @@ PREFIXES: Final = ("/calico/resources/v3/",)
 _KINDS: Final = frozenset(
     (
         *("WorkloadEndpoint", "HostEndpoint", "NetworkPolicy", "GlobalNetworkPolicy", "Profile"),
-        *("IPPool", "Node", "NetworkSet", "GlobalNetworkSet", "FelixConfiguration"),
+        *("IPPool", "Node", "NetworkSet", "GlobalNetworkSet", "FelixConfiguration", "Tier"),
     )
 )
 _ACTIONS: Final = {"Accept": "ACCEPT", "Drop": "DROP", "Return": "RETURN"}
@@ -189,7 +190,8 @@ class StateReader:
             return tuple(record for record in records if type(record) is kind)
 
         configurations = {each.name: each.spec for each in of(_Configuration)}
-        profiles = of(Profile)
+        profiles, policies, stored = of(Profile), of(Policy), of(Tier)
+        tiers = resolve_tiers(stored, {each.tier for each in policies})
         state = State(
             self._node,
             host or Host(),
@@ -201,7 +203,7 @@ class StateReader:
                 self._version,
             ),
             self._inherit(of(Endpoint), profiles),
-            tuple(sorted(of(Policy), key=lambda each: each.sort_key)),
+            tuple(sorted(policies, key=lambda each: (tiers[each.tier], each.sort_key))),
             profiles,
             of(Pool),
             of(NodeInfo),
@@ -209,6 +211,7 @@ class StateReader:
             of(NetworkSet),
             tuple(text for each in self._parsed.values() for text in each.rejected),
             self._version,
+            stored,
         )
         return self._with_blocks(state, items) if state.vxlan_enabled else state
 
@@ -281,6 +284,8 @@ def _resource(kind: str, value: Resource, version: int) -> Any:
             return _endpoint(value, version)
         case "NetworkPolicy" | "GlobalNetworkPolicy":
             return _policy(value, version)
+        case "Tier":
+            return read_tier(value)
         case "Profile":
             return _profile(value, version)
         case "IPPool":
@@ -354,6 +359,7 @@ def _policy(value: Resource, version: int) -> Policy | None:
         tuple(types_of(spec)),
         read_rules(spec.get("ingress"), namespace, version),
         read_rules(spec.get("egress"), namespace, version),
+        tier_name(spec),
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from podwire.agents.calico.kubecontrollers.core.cluster_policies import origin_of
 from podwire.agents.calico.kubecontrollers.core.conversion import (
     ACCOUNT_PREFIX,
     NAMESPACE_PREFIX,
@@ -35,7 +36,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 PREFIXES = tuple(
-    resource_prefix(kind) for kind in ("Profile", "NetworkPolicy", "WorkloadEndpoint", "Node")
+    resource_prefix(kind)
+    for kind in ("Profile", "NetworkPolicy", "GlobalNetworkPolicy", "WorkloadEndpoint", "Node")
 )
 _PROFILES = (NAMESPACE_PREFIX, ACCOUNT_PREFIX)
 
@@ -48,6 +50,8 @@ class Cluster(NamedTuple):
     policies: tuple[Object, ...] = ()
     pods: tuple[Object, ...] = ()
     nodes: tuple[Object, ...] = ()
+    # The cluster-wide policies, as GlobalNetworkPolicies.
+    converted: tuple[Resource, ...] = ()
 
 
 class Writes(NamedTuple):
@@ -66,6 +70,7 @@ def wanted(cluster: Cluster) -> dict[str, Resource]:
     made: list[Resource] = [namespace_profile(each) for each in cluster.namespaces]
     made += [account_profile(each) for each in cluster.accounts]
     made += [network_policy(each) for each in cluster.policies]
+    made += cluster.converted
     return {resource_key(each["kind"], name_of(each), namespace_of(each)): each for each in made}
 
 
@@ -94,6 +99,8 @@ def _is_ours(key: str) -> bool:
         return False
     if identity.kind == "Profile":
         return identity.name.startswith(_PROFILES)
+    if identity.kind == "GlobalNetworkPolicy":
+        return origin_of(identity.name) is not None
     return identity.kind == "NetworkPolicy" and identity.name.startswith(POLICY_PREFIX)
 
 

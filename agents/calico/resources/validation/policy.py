@@ -19,9 +19,21 @@ if TYPE_CHECKING:
 ACTIONS: Final = ("Allow", "Deny", "Log", "Pass")
 PROTOCOLS: Final = ("TCP", "UDP", "ICMP", "ICMPv6", "SCTP", "UDPLite")
 PORT_NAME: Final = re.compile(r"[a-zA-Z0-9_.-]{1,128}")
+_TIER_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _WITH_PORTS: Final = ("TCP", "UDP", "SCTP", 6, 17, 132)
 _WITH_ICMP: Final = ("ICMP", "ICMPv6", 1, 58)
-_STORED_AS_THEY_ARE: Final = ("knp.default.", "ossg.default.", "default.")
+# The names of the GlobalNetworkPolicies that come from Kubernetes start with these, by kind.
+CLUSTER_PREFIXES: Final = {
+    "ClusterNetworkPolicy": "kcnp.",
+    "AdminNetworkPolicy": "kanp.",
+    "BaselineAdminNetworkPolicy": "kbanp.",
+}
+_STORED_AS_THEY_ARE: Final = (
+    "knp.default.",
+    "ossg.default.",
+    "default.",
+    *CLUSTER_PREFIXES.values(),
+)
 _SIDES: Final = ("source", "destination")
 
 
@@ -58,6 +70,9 @@ def check_policy(resource: Resource, fields: Fields) -> None:
             "only a GlobalNetworkPolicy selects namespaces",
             spec["namespaceSelector"],
         )
+    tier = spec.get("tier") or "default"
+    if not (isinstance(tier, str) and _TIER_NAME.fullmatch(tier)):
+        fields.bad("Tier", "must be the name of a tier, a lowercase RFC 1123 label", tier)
     order = spec.get("order")
     if order is not None and (isinstance(order, bool) or not isinstance(order, (int, float))):
         fields.bad("Order", "must be a number", order)

@@ -227,6 +227,7 @@ def _check_tier(resource: Resource, fields: Fields) -> None:
     order = resource["spec"].get("order")
     if order is not None and (isinstance(order, bool) or not isinstance(order, (int, float))):
         fields.bad("TierSpec.Order", "must be a number", order)
+    fields.choice("DefaultAction", resource["spec"].get("defaultAction"), ("Deny", "Pass"))
     if "." in resource["metadata"]["name"]:
         fields.bad(
             "Metadata.Name", "tier names must not contain dots", resource["metadata"]["name"]

@@ -7,11 +7,12 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
-from podwire.agents.networkpolicy.core.flows import End, Flow, distance
+from podwire.agents.networkpolicy.core.flows import DEFAULT_TIER, End, Flow
 from podwire.agents.networkpolicy.core.model import Pods, Policy
 from podwire.agents.networkpolicy.core.rulings import DNS_PORT, ruling_of
+from podwire.agents.networkpolicy.core.verdicts import decision, decisive, shortfall
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
-from podwire.emulator.diagnosis.core.objects import endpoints_of, label, listed, patch
+from podwire.emulator.diagnosis.core.objects import endpoints_of, label, patch
 from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
@@ -53,11 +54,11 @@ def policies_of(end: End, direction: str, evidence: Evidence) -> list[Policy]:
 
 
 def rulings(flow: Flow, evidence: Evidence) -> list[Ruling]:
-    """Return the decisions of the policies that select a flow's pod, in the order of evaluation."""
+    """Return the rulings of the tier that decides about a flow, in the order of evaluation."""
     found = [ruling_of(each, flow) for each in policies_of(flow.own, flow.direction, evidence)]
     if evidence.network:
         found += networks.find(evidence.network).policy_rulings(flow, evidence.objects)
-    return sorted(found, key=lambda each: (each.rank, each.name))
+    return decisive(found)
 
 
 def is_allowed(flow: Flow, evidence: Evidence) -> bool:
@@ -175,34 +176,26 @@ def why_denied(
     what = "DNS queries" if is_dns else flow.port_text
     traffic = f"{what} from {flow.source.name} to {flow.destination.name}"
     if denial := next((each for each in found if each.action == "deny"), None):
-        cause = f"{denial} ({denial.order}) denies {traffic} in {flow.direction} rule {denial.rule}"
-        if later := next((each for each in found if each.action == "allow"), None):
-            cause += f", before {later}, which allows it, is evaluated"
         remedy = f"If that is not intended, allow it in an earlier rule; see: {denial.show_command}"
-        return _finding(FindingKind.POLICY_DENY, denial, cause, remedy)
-    closest = min(found, key=lambda each: (not each.misses, distance(each.misses)))
-    kind, own = FindingKind.POLICY_ISOLATION, flow.own.name
-    does = f"isolates {own} and allows no {flow.direction}"
-    if misses := closest.misses:
-        kind, word = FindingKind.POLICY_MISMATCH, "to" if flow.direction == "ingress" else "from"
-        wanted = " ".join(dict.fromkeys(each.wanted for each in misses))
-        does = f"allows {flow.direction} {word} {own} only {wanted}; "
-        does += " and ".join(each.found for each in misses)
-        if others := [each.name for each in found if each is not closest]:
-            does += f" (no rule of {listed(others)} matches either)"
+        return _finding(FindingKind.POLICY_DENY, denial, decision(denial, flow, traffic), remedy)
+    closest, does = shortfall(flow, found)
+    kind = FindingKind.POLICY_MISMATCH if closest.misses else FindingKind.POLICY_ISOLATION
     if is_dns:
         kind = FindingKind.POLICY_DNS
         does = f"drops the DNS queries of {flow.source.name} to {flow.port_text}: it {does}"
     remedy = _remedy([flow, *also], closest, service, evidence)
     finding = _finding(kind, closest, f"{closest} {does}", remedy)
-    return finding if misses or is_dns else causing(finding, f"{traffic} is dropped")
+    return finding if closest.misses or is_dns else causing(finding, f"{traffic} is dropped")
 
 
 def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
     need = _need(flows[0], evidence)
     lead = f"{need}, so" if need else "The policy may be intended; if not,"
     to_all = _is_dns_closed_to_all(flows[0], evidence)
-    if command := admit(flows, closest, service, evidence, to_all):
+    # A NetworkPolicy cannot admit what another tier drops.
+    if closest.tier == DEFAULT_TIER and (
+        command := admit(flows, closest, service, evidence, to_all)
+    ):
         return f"{lead} admit only this traffic: {command}"
     return f"{lead} add a rule for only this client and port; see: {closest.show_command}"
 

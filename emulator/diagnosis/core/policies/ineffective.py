@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.agents.networkpolicy.core.model import Block, Policy
-from podwire.agents.networkpolicy.core.rulings import relevant_labels, ruling_of
-from podwire.emulator.base.text.typos import is_typo, similar
+from podwire.agents.networkpolicy.core.rulings import is_near_miss, relevant_labels, ruling_of
+from podwire.agents.networkpolicy.core.verdicts import admission
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
-from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed, policies_of
+from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed, policies_of, rulings
 from podwire.emulator.diagnosis.core.selectors import (
     WITH_PODS,
     candidates,
@@ -31,7 +32,11 @@ if TYPE_CHECKING:
 
 
 def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
-    """Yield one finding for each kind of an add-on such as Cilium that has unenforced objects."""
+    """Yield the network's findings, and one for each unenforced kind of an add-on like Cilium."""
+    network = networks.find(evidence.network) if evidence.network else None
+    for e in network.policy_problems(evidence.objects) if network else ():
+        problem, about = FindingKind(e.kind), Subject(*e.subject)
+        yield Finding(problem, Depth.SERVICE, e.cause, e.remedy, about, is_note=e.is_note)
     for qualified, policies in evidence.objects.items():
         kind, _, group = qualified.partition(".")
         if policies and is_unenforced_policy(group, kind, evidence.network_groups):
@@ -55,7 +60,7 @@ def check_policies(evidence: Evidence) -> Iterator[Finding]:
         if _selects_nothing(policy, evidence):
             values = (value for term in policy.pods.unmet({}) for value in term.values)
             pods = candidates(policy.namespace, values, evidence)
-            near = [each for each in pods if _is_near_miss(policy, each)]
+            near = [each for each in pods if is_near_miss(policy, pod_labels(each))]
             yield replace(_selects_no_pod(obj, near), is_note=not near)
         elif len(evidence.versions) > 1:
             yield from _for_one_version(obj, policy, evidence)
@@ -106,12 +111,20 @@ def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
             policy, pod = Policy(obj), dict(flow.own.pod or {})
             if (
                 flow.direction in policy.directions
-                and (not policy.rules(flow.direction) or _is_near_miss(policy, pod))
+                and (not policy.rules(flow.direction) or is_near_miss(policy, flow.own.labels))
                 and ruling_of(policy, flow).action != "allow"
                 and _selects_nothing(policy, evidence)
             ):
                 return _selects_no_pod(obj, [pod])
     return None
+
+
+def policy_notes(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
+    """Yield the rules of tiers that allow an attempt, and the policies whose effect is unclear."""
+    if not any(each.failed for each in attempt.exchanges):
+        found = (admission(each, rulings(each, evidence)) for each in _flows(attempt, evidence))
+        yield from filter(None, dict.fromkeys(found))
+    yield from (each.cause for each in check_addon_policies(evidence) if not each.is_note)
 
 
 def _flows(attempt: Attempt, evidence: Evidence) -> Iterator[Flow]:
@@ -150,19 +163,6 @@ def _selects_nothing(policy: Policy, evidence: Evidence) -> bool:
     """Whether a policy selects neither a pod nor those that a workload would create."""
     found = (selected(e, policy.namespace, dict(policy.pods.written), evidence) for e in WITH_PODS)
     return bool(policy.pods.parsed.requirements) and not any(map(any, found))
-
-
-def _is_near_miss(policy: Policy, pod: Object) -> bool:
-    """Whether each unmet term differs from one of a pod's labels by a slip in its key or value."""
-    return all(
-        term.operator == "in"
-        and any(
-            is_typo(value, each) if key == term.key else value == each and similar(key, [term.key])
-            for key, value in pod_labels(pod).items()
-            for each in term.values
-        )
-        for term in policy.pods.unmet(pod_labels(pod))
-    )
 
 
 def _selects_no_pod(obj: Object, near: Sequence[Object]) -> Finding:

@@ -291,7 +291,8 @@ def _facts(
     table: str, chain: str, number: int, rule: Rule, notes: Mapping[str, ChainNote]
 ) -> Facts:
     """Describe a rule for a trace."""
-    spec, note = rule.spec, notes.get(f"{table} {chain}", ChainNote())
+    spec, key = rule.spec, f"{table} {chain}"
+    note = notes.get(f"{key} {number}") or notes.get(key, ChainNote())
     comments = [each.text for each in spec.matches if isinstance(each, CommentMatch)]
     return {
         "event": "rule",

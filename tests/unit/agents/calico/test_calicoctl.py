@@ -468,8 +468,6 @@ async def test_rules_that_cannot_be_matched_on_packets_are_rejected(
     ("kind", "spec", "said"),
     [
         ("HostEndpoint", {"node": "a", "interfaceName": "eth0"}, "not on host endpoints"),
-        ("Tier", {"order": 1}, "only the default tier is supported"),
-        ("GlobalNetworkPolicy", {"tier": "other"}, "only the default tier is supported, not other"),
         (
             "GlobalNetworkPolicy",
             {"preDNAT": True, "applyOnForward": True},

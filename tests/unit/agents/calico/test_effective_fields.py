@@ -78,7 +78,8 @@ def test_each_effective_field_is_used_by_more_than_validation() -> None:
     code = "".join(
         path.read_text()
         for path in root.rglob("*.py")
-        if path.relative_to(root).parts[0] != "resources" or path.name == "unenforced.py"
+        if path.relative_to(root).parts[0] != "resources"
+        or path.name in ("unenforced.py", "tiers.py")
     )
     # The rule lists of a BGPFilter are read as f"{direction}V4".
     paths = {path for kind, paths in EFFECTIVE.items() if kind != "BGPFilter" for path in paths}

@@ -143,7 +143,7 @@ def test_blocks_record_their_owner_and_borrowed_addresses() -> None:
     assert found.borrowed == ((parse_ip("192.168.0.2"), "kube-1"),)
 
 
-def test_host_endpoints_and_other_tiers_are_named_as_not_enforced() -> None:
+def test_host_endpoints_are_not_enforced_but_policies_of_a_missing_tier_are() -> None:
     items = {
         **kvp(new_resource("HostEndpoint", "eth0", {"node": "kube-0", "interfaceName": "eth0"})),
         **kvp(
@@ -153,9 +153,9 @@ def test_host_endpoints_and_other_tiers_are_named_as_not_enforced() -> None:
         ),
     }
     state = read_state(items, "kube-0")
-    assert state.policies == ()
+    assert [each.tier for each in state.policies] == ["security"]
     assert any("not on host endpoints" in text for text in state.rejected)
-    assert any("only the default tier is supported" in text for text in state.rejected)
+    assert len(state.rejected) == 1
 
 
 def test_an_endpoint_s_own_labels_come_before_its_profiles() -> None:

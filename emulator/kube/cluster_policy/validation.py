@@ -1,0 +1,83 @@
+"""Validates one cluster-wide policy, and finds the parts of it that are not enforced."""
+
+from __future__ import annotations
+
+import functools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.cel.strategy import with_rules
+from podwire.emulator.kube.apimachinery.fielderrors import dotted
+from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
+from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items
+from podwire.emulator.kube.apimachinery.resources import Strategy
+from podwire.emulator.kube.apimachinery.schema.structural import fill_in, unknown_fields, validate
+from podwire.emulator.kube.cluster_policy.definitions import SCHEMAS
+from podwire.emulator.kube.cluster_policy.kinds import CLUSTER, GROUP, PEERS, RESOURCES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+_EXPERIMENTAL: Final = ("nodes", "domainNames")
+_OF_PODS: Final = ("namespaceSelector", "podSelector")
+
+
+def problems(policy: Object) -> list[str]:
+    """Return one ``field: message`` for each reason why the API server rejects a policy."""
+    known = [f"{GROUP}/{each.version} {each.kind}" for each in RESOURCES]
+    if (given := f"{policy.get('apiVersion')} {policy.get('kind')}") not in known:
+        return [f"apiVersion: {given} is not served; use one of: {', '.join(known)}"]
+    unknown = unknown_fields(policy, SCHEMAS[policy["kind"]])
+    return [*(f"{dotted(each)}: unknown field" for each in unknown), *map(str, errors(policy))]
+
+
+def errors(policy: Object) -> list[FieldError]:
+    """Validate the known fields.  Label selectors are checked too, which no schema can do."""
+    policy = copy_json(policy)
+    fill_in(policy, SCHEMAS[policy["kind"]])
+    if found := _strategy(policy["kind"]).validate(policy):
+        return found
+    for path, peer in _peers(policy):
+        selectors = {f"pods.{each}": dig(peer, "pods", each) for each in _OF_PODS}
+        selectors |= {each: peer.get(each) for each in ("namespaces", "nodes")}
+        for name, selector in selectors.items():
+            found += validate_label_selector(selector or {}, f"{path}.{name}")
+    return found
+
+
+def unenforced(policy: Object) -> list[str]:
+    """Return one line for each peer that is not emulated."""
+    return [
+        f"{path}.{field} is not emulated: this peer matches no traffic"
+        for path, peer in _peers(policy)
+        for field in _EXPERIMENTAL
+        if peer.get(field) is not None
+    ]
+
+
+def omissions(policy: Object) -> list[str]:
+    """Return one line for each missing selector that only upstream's definition requires."""
+    return [
+        f"{path}.pods.{field} is missing, which upstream's definition rejects; it is read as {{}}"
+        for path, peer in _peers(policy)
+        for field in _OF_PODS
+        if policy["kind"] != CLUSTER.kind and peer.get("pods") and dig(peer, "pods", field) is None
+    ]
+
+
+@functools.cache
+def _strategy(kind: str) -> Strategy:
+    schema = SCHEMAS[kind]
+    return with_rules(Strategy(validate=lambda obj: validate(obj, schema)), schema)
+
+
+def _peers(policy: Object) -> Iterator[tuple[str, Object]]:
+    """Yield the subject and all peers with their paths; the policy may be invalid."""
+    found = {"spec.subject": dig(policy, "spec", "subject")}
+    for direction, word in PEERS.items():
+        for i, rule in enumerate(items(policy, "spec", direction)):
+            for j, peer in enumerate(items(rule, word)):
+                found[f"spec.{direction}[{i}].{word}[{j}]"] = peer
+    return ((path, peer) for path, peer in found.items() if isinstance(peer, dict))
