@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.pod_network import Network, Ports, Traffic, require_subnets
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import prefix_or_none
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.wire import vxlan
 
@@ -108,6 +109,8 @@ class Calico(Network):
             "Masquerade IPv4 packets from pods to addresses outside the pools. With "
             "`ipFamily: ipv6`, it applies to IPv6 and is off by default."
         ),
+        "reservedCIDRs": "Addresses and ranges that only pods that request them get.",
+        "maxBlocksPerHost": "A node's limit of blocks, instead of 20. It sets strict affinity.",
         "asNumber": "The AS number of the nodes. With `racks`, it needs `ipipMode` or `vxlanMode`.",
         "nodeToNodeMesh": (
             "Peer every node with every other node over BGP. With `racks`, it is off by default "
@@ -149,6 +152,8 @@ class Calico(Network):
     bird_dialect: int = 1
     autodetection: str = ""
     as_per_rack: bool = False
+    reserved: tuple[str, ...] = ()
+    max_blocks: int = 0
     given: frozenset[str] = field(default=frozenset(), compare=False)
 
     @classmethod
@@ -177,6 +182,8 @@ class Calico(Network):
             fields.boolean("mrtMessages", False),
             fields.number("birdDialect", 1, 1, 2),
             _autodetection(fields),
+            reserved=_reserved(fields),
+            max_blocks=fields.number("maxBlocksPerHost", 0, 0),
             given=frozenset(
                 name for name in ("blockSize", "ipipMode", "natOutgoing") if name in fields
             ),
@@ -419,6 +426,14 @@ def _autodetection(fields: Fields) -> str:
         except UsageError as error:
             raise UsageError(f"network.ipAutodetectionMethod: {error}") from None
     return text
+
+
+def _reserved(fields: Fields) -> tuple[str, ...]:
+    listed = fields.get("reservedCIDRs", [])
+    fields.declare("reservedCIDRs", type="array", items={"type": "string"})
+    if not isinstance(listed, list) or not all(prefix_or_none(str(each)) for each in listed):
+        raise UsageError("network.reservedCIDRs: expected a list of addresses and prefixes")
+    return tuple(listed)
 
 
 def _bfd(fields: Fields | None) -> BfdSettings | None:

@@ -92,6 +92,10 @@ class NodeConfig:
     # nodes, use the node's emulated network; else the host's, except while their link is cut.
     emulates_control: bool = True
     era: Era = MODERN
+    cluster_domain: str = "cluster.local"
+    max_pods: int = 110
+    # kube-proxy recognizes pods by the pod range.
+    has_cluster_cidr: bool = True
     # What kube-proxy programs.
     proxy_mode: Mode = "iptables"
     # The network daemons run only while their pods do.

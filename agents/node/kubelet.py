@@ -60,6 +60,8 @@ def kubelet_config(
         behavior=config.era.kubelet,
         tools=config.era.tools,
         cluster_dns="" if config.cluster_dns is None else format_ip(config.cluster_dns),
+        cluster_domain=config.cluster_domain,
+        max_pods=config.max_pods,
         labels=config.labels,
         taints=config.taints,
         unschedulable=not config.is_schedulable,

@@ -288,7 +288,7 @@ class Services:
             ProxyNode(
                 config.kubernetes_name,
                 format_ip(ip),
-                cluster_cidr=cidr,
+                cluster_cidr=cidr if config.has_cluster_cidr else None,
                 behavior=config.era.kube_proxy,
                 mode=config.proxy_mode,
             )

@@ -26,6 +26,7 @@ from podwire.agents.calico.felix.core.state_reader import PREFIXES as FELIX_PREF
 from podwire.agents.calico.felix.core.state_reader import prefixes_alone
 from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
+from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.startup import NodeFacts, start_node
@@ -254,13 +255,15 @@ class CalicoNetwork(NodeNetwork):
             ipv6=str(self._address6()) if 6 in self._families else "",
             pool6=settings.pools[-1] if 6 in self._families else None,
             as_number=config.machine.asn if settings.as_per_rack else None,
-            initial=self._rack_resources if settings.as_per_rack else tuple,
+            initial=self._initial_resources,
         )
         while True:
             try:
                 await start_node(
                     facts, self._resources, self._ipam, self._env.rng, self._config.root
                 )
+                if limit := settings.max_blocks:
+                    await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
                 await tunnels.reconcile()
                 await self._ensure_bgp_configuration()
             except (DatastoreError, EtcdError, OSError) as error:
@@ -269,10 +272,13 @@ class CalicoNetwork(NodeNetwork):
             else:
                 return
 
-    def _rack_resources(self) -> list[Resource]:
-        from podwire.agents.calico.parts.racks import initial_resources
+    def _initial_resources(self) -> Iterator[Resource]:
+        if reserved := self._settings.reserved:
+            yield new_resource("IPReservation", "cluster-file", {"reservedCIDRs": list(reserved)})
+        if self._settings.as_per_rack:
+            from podwire.agents.calico.parts.racks import initial_resources
 
-        return initial_resources(self._config, self._settings)
+            yield from initial_resources(self._config, self._settings)
 
     async def _ensure_bgp_configuration(self) -> None:
         """Create the default BGPConfiguration if the settings need one and none exists."""

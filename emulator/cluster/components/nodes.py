@@ -193,7 +193,7 @@ def _relays(plan: ClusterPlan) -> tuple[Relay, ...]:
     """Return the relays from the emulated addresses of the API server and etcd to the real ones."""
     api_server = Relay(
         plan.spec.control_plane_ip,
-        plan.api_port,
+        plan.spec.control_plane_port or plan.api_port,
         plan.api_host,
         plan.api_port,
         "controlplane",
@@ -231,7 +231,10 @@ def node_config(
         pod_network=plan.spec.network,
         nodes=nodes,
         machines=nodes_of(plan, kubelets=False),
-        cluster_dns=plan.spec.cluster_dns,
+        cluster_dns=plan.spec.kubelet.cluster_dns or plan.spec.cluster_dns,
+        cluster_domain=plan.spec.kubelet.cluster_domain,
+        max_pods=plan.spec.kubelet.max_pods,
+        has_cluster_cidr=not plan.spec.shares_node_network,
         external_dns=plan.spec.external_dns,
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,

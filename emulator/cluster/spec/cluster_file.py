@@ -39,6 +39,11 @@ from podwire.emulator.cluster.spec.ip_families import (
     read_families,
     read_ranges,
 )
+from podwire.emulator.cluster.spec.kubelet_settings import (
+    DEFAULT_KUBELET,
+    KubeletSettings,
+    read_kubelet,
+)
 from podwire.emulator.cluster.spec.machines import with_machines
 from podwire.emulator.cluster.spec.names import (
     CLUSTER_NAME,
@@ -51,7 +56,7 @@ from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSp
 from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import MAX_PORT, Prefix, format_ip
 from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
@@ -140,6 +145,13 @@ class ClusterSpec:
     node_network6: Prefix | None = field(default=None, metadata=_fixed("nodeNetwork.cidr"))
     gateway6: int = field(default=0, metadata=_fixed("nodeNetwork.gateway"))
     balancer_pool6: Prefix | None = None
+    kubelet: KubeletSettings = field(default=DEFAULT_KUBELET, metadata=_fixed("kubelet"))
+    # The API server's port in the emulated network; 0 for the one that it has on the host.
+    control_plane_port: int = field(default=0, metadata=_fixed("controlPlane.port"))
+    # Pods and Services may have addresses of ``node_network``.
+    shares_node_network: bool = field(default=False, metadata=_fixed("nodeNetwork.shared"))
+    # Where the search for the clients' addresses begins; 0 for the usual place.
+    first_client: int = 0
 
     @property
     def ip_family(self) -> str:
@@ -258,9 +270,13 @@ def _addressed_spec(
     families, service_cidr, service_cidr6 = read_families(top, options.ip_family)
     network = _network(network_value, options, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
+    is_shared, first_client = node_net.boolean("shared", False), node_net.ip("firstClient", 0)
+    node_net.declare("firstClient", default=None)
     segment = NodeSegment.read(node_net, default_node_network(size), has_ipv6=6 in families)
     control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
     control_plane_ip = control_plane.ip("ip", segment.cidr.network + 101)
+    port = control_plane.number("port", 6443, 1, MAX_PORT)
+    control_plane.declare("port", default=None)
     control_plane.refuse_unknown()
     etcd = Fields(top.get("etcd", {}), "etcd")
     etcd_ip = etcd.ip("ip", segment.cidr.network + 51)
@@ -285,6 +301,9 @@ def _addressed_spec(
         service_cidr6=service_cidr6,
         node_network6=segment.cidr6,
         gateway6=segment.gateway6,
+        control_plane_port=port if "port" in control_plane else 0,
+        shares_node_network=is_shared,
+        first_client=first_client,
     )
 
 
@@ -310,6 +329,7 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         has_stand_ins=images.has_stand_ins,
         era=era,
         proxy_mode=read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era),
+        kubelet=read_kubelet(Fields(top.get("kubelet", {}), "kubelet")),
     )
 
 

@@ -40,8 +40,11 @@ def check_conflicts(spec: ClusterSpec) -> None:
     _check_nodes(spec)
     ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge)
     for (name, prefix), (other_name, other) in itertools.combinations(ranges, 2):
-        if prefix.overlaps(other):
+        is_shared = spec.shares_node_network and other_name == "nodeNetwork.cidr"
+        if prefix.overlaps(other) and not is_shared:
             raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")
+    if spec.shares_node_network and spec.system_pods:
+        raise UsageError("nodeNetwork.shared: cannot be combined with systemPods; remove either")
     for prefix in spec.service_cidrs:
         longest, shortest = prefix.width - MIN_SERVICE_BITS, prefix.width - MAX_SERVICE_BITS
         if prefix.length > longest:

@@ -76,6 +76,11 @@ DESCRIPTIONS: Final = {
     "nodeNetwork.gateway": (
         "The default gateway of the nodes: by default, the first address of `cidr`."
     ),
+    "nodeNetwork.shared": (
+        "Let the pod and Service ranges overlap `cidr`, as in a VPC. kube-proxy then has no "
+        "`clusterCIDR`. Keep the machines' addresses from pods with the pod network's fields."
+    ),
+    "nodeNetwork.firstClient": "The first address for `clients`, instead of address 10.",
     "dockerBridge": (
         "Gives every node an idle `docker0` bridge with this address, such as `172.18.0.1/16`."
     ),
@@ -84,6 +89,7 @@ DESCRIPTIONS: Final = {
         "The API server's address: by default, address 101 of the node network. If it is a "
         "node's address, the server listens on that node."
     ),
+    "controlPlane.port": "The API server's port at that address: by default, 6443.",
     "etcd": "The embedded etcd, or an external one.",
     "etcd.ip": (
         "etcd's address: by default, address 51 of the node network. If it is a node's "
@@ -121,6 +127,10 @@ DESCRIPTIONS: Final = {
         "time also makes autoscalers sync more often than every 15 s."
     ),
     "timings.evictAfter": "The time after which the pods of a `NotReady` node are evicted.",
+    "kubelet": "The settings of the kubelets. They do not change cluster DNS itself.",
+    "kubelet.clusterDNS": "The name server of pods: by default, address 10 of `serviceCIDR`.",
+    "kubelet.clusterDomain": "The domain in the search path of pods.",
+    "kubelet.maxPods": "The number of pods that fit on a node.",
     "kubeProxy": "The settings of kube-proxy.",
     "kubeProxy.mode": (
         "With `nftables`, kube-proxy programs the table that `nft list ruleset` shows on a "

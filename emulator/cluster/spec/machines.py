@@ -14,6 +14,7 @@ from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
 from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.ip_families import in_order
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, client_spec, read_node, read_nodes
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -35,6 +36,10 @@ def with_machines(
     """Add the machines and the pool; ``asked`` is the number or the list of nodes."""
     client_count = read_client_count(top, options.clients)
     if layout is not None:
+        if spec.first_client:
+            raise UsageError(
+                "nodeNetwork.firstClient: racks and links give clients their addresses"
+            )
         from podwire.emulator.cluster.spec.fabric.machines import routed_machines
 
         nodes, clients, routers, fabric = routed_machines(
@@ -53,7 +58,8 @@ def with_machines(
     # Clients keep their addresses when nodes of the file are removed.
     taken = {ip for node in (*nodes, *asked_nodes) for ip in (node.ip, node.gateway)}
     taken.update(_addresses(spec))
-    free = client_addresses(client_count, spec.node_network, taken, spec.balancer_pool)
+    network = spec.node_network
+    free = client_addresses(client_count, network, taken, spec.balancer_pool, spec.first_client)
     clients = tuple(client_spec(f"client-{at}", ip, spec.segment) for at, ip in enumerate(free))
     return replace(spec, clients=clients)
 
@@ -67,11 +73,14 @@ def read_client_count(top: Fields, override: int | None) -> int:
 
 
 def client_addresses(
-    count: int, network: Prefix, taken: Collection[int], pool: Prefix | None
+    count: int, network: Prefix, taken: Collection[int], pool: Prefix | None, first: int = 0
 ) -> list[int]:
-    """Return free addresses from FIRST_CLIENT_OFFSET on, then below it; raises UsageError."""
+    """Return free addresses from ``first`` on, then below it; raises UsageError."""
+    if first and first not in network:
+        raise UsageError(f"nodeNetwork.firstClient: {format_ip(first)} is not in {network}")
+    skipped = max((first - network.network if first else FIRST_CLIENT_OFFSET) - 1, 0)
     hosts = range(network.network + 1, network.broadcast)
-    ordered = itertools.chain(hosts[FIRST_CLIENT_OFFSET - 1 :], hosts[: FIRST_CLIENT_OFFSET - 1])
+    ordered = itertools.chain(hosts[skipped:], hosts[:skipped])
     free = (ip for ip in ordered if ip not in taken and not (pool and ip in pool))
     found = [*itertools.islice(free, count)]
     if len(found) < count:

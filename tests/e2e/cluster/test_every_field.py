@@ -36,6 +36,7 @@ from tests.support.cluster.every_field import (
     NETWORKS,
     ROUTED_FILE,
     SECOND_FILE,
+    SHARED_FILE,
     cluster_file,
 )
 
@@ -51,7 +52,7 @@ pytestmark = pytest.mark.e2e
 MODES = ("real", "virtual")
 DEADLINE_S = 90
 MASTER, EDGE, BASTION = "10.50.0.11", "10.50.0.12", "10.50.2.14"
-# By the file that they are for: a network's name, "all" networks, "second", "routed" or "dual".
+# By the file that they are for: a network's name, "all" networks, "second", "routed" and so on.
 CHECKS: dict[str, list[tuple[Check, tuple[str, ...]]]] = {}
 
 
@@ -142,6 +143,11 @@ def test_the_fields_that_exclude_others_have_their_effect(mode: str, tmp_path: P
 @pytest.mark.parametrize("mode", MODES)
 def test_the_fields_of_a_routed_network_have_their_effect(mode: str, tmp_path: Path) -> None:
     run_checks(ROUTED_FILE, mode, tmp_path, "routed")
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_fields_of_a_shared_network_have_their_effect(mode: str, tmp_path: Path) -> None:
+    run_checks(SHARED_FILE, mode, tmp_path, "shared")
 
 
 def test_the_ipv6_values_of_fields_have_their_effect(tmp_path: Path) -> None:
@@ -484,6 +490,29 @@ async def calico_without_bgp_and_nat(cluster: Cluster) -> None:
     assert "Mesh_" not in (await expect(cluster, "node-1", "birdc show protocols", "BIRD")).string
 
 
+@check("shared", "nodeNetwork.shared", "network.reservedCIDRs", "network.maxBlocksPerHost")
+async def pods_in_the_node_network(cluster: Cluster) -> None:
+    address = await pod_ip(cluster, "web")
+    assert ip_address("10.0.0.17") <= ip_address(address) <= ip_address("10.0.0.31")
+    await expect(cluster, "probe", f"curl -sm 2 {address}", "Welcome to nginx")
+    await expect(cluster, "node-0", "calicoctl ipam show --show-configuration", r"Host +\| +30")
+    rules = await expect(cluster, "node-0", "iptables -t nat -S", "default/kubernetes")
+    assert "! -s 10.0.0.0/27" not in rules.string
+
+
+@check("shared", "nodeNetwork.firstClient", "controlPlane.port")
+async def client_address_and_api_port(cluster: Cluster) -> None:
+    await expect(cluster, "client-0", "ip address", "10.0.9.9/16")
+    assert (await cluster.get("endpoints/kubernetes"))["subsets"][0]["ports"][0]["port"] == 443
+    await expect(cluster, "probe", "nc -zw 2 10.0.0.101 443 && echo connected", "connected")
+
+
+@check("shared", "kubelet.clusterDNS", "kubelet.clusterDomain", "kubelet.maxPods")
+async def kubelet_settings(cluster: Cluster) -> None:
+    await expect(cluster, "probe", "cat /etc/resolv.conf", r"svc.corp.test.*\nnameserver 10.3.0.53")
+    assert (await cluster.get("node/node-0"))["status"]["allocatable"]["pods"] == "250"
+
+
 # -- racks, routers and links ----------------------------------------------------------------------
 
 
@@ -571,7 +600,7 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     defaults = {path: field.get("default") for path, field in fields.items()}
     choices = {path: {*field.get("enum", ())} - {None} for path, field in fields.items()}
     files = {"all": cluster_file(network), network: cluster_file(network), "second": SECOND_FILE}
-    files |= {"routed": ROUTED_FILE, "dual": DUAL_FILE}
+    files |= {"routed": ROUTED_FILE, "dual": DUAL_FILE, "shared": SHARED_FILE}
     covered = {"network.type", *(path for path, values in choices.items() if len(values) == 1)}
     covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
     for group, file in files.items():

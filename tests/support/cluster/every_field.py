@@ -95,6 +95,22 @@ SECOND_FILE: File = {
     },
 }
 
+# Ranges as in a VPC, and the settings with which a cluster resembles another one.
+SHARED_FILE: File = {
+    "nodes": [{"ip": "10.0.0.2"}, {"ip": "10.0.0.3"}],
+    "clients": 1,
+    "nodeNetwork": {"cidr": "10.0.0.0/16", "shared": True, "firstClient": "10.0.9.9"},
+    "controlPlane": {"port": 443},
+    "kubelet": {"clusterDNS": "10.3.0.53", "clusterDomain": "corp.test", "maxPods": 250},
+    "network": {
+        "type": "calico",
+        "podCIDR": "10.0.0.0/27",
+        "blockSize": 32,
+        "reservedCIDRs": ["10.0.0.0/28", "10.0.0.16"],
+        "maxBlocksPerHost": 30,
+    },
+}
+
 # Racks, routers and links exclude the addresses that the main file gives to its nodes.
 ROUTED_FILE: File = {
     "network": "calico",
