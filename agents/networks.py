@@ -26,6 +26,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
+    from podwire.agents.calico.parts.pinning import Pinning
     from podwire.agents.pod_network import Network, Verb
 
 NETWORKS_GROUP: Final = "podwire.networks"
@@ -52,8 +53,16 @@ _VERBS: Final = {
 
 NAMES: Final = tuple(_NETWORKS)
 DEFAULT: Final = "flannel"
+# The network that can give pods the addresses that they have in another cluster.
+PINNING: Final = "calico"
 PRESETS: Final = tuple(_PRESETS)
 VERBS: Final = {name: text for name, (_, text) in _VERBS.items()}
+
+
+def pinning() -> type[Pinning]:
+    """Return how the network ``PINNING`` reproduces the addresses of another cluster."""
+    found: type[Pinning] = _import(".calico.parts.pinning:Pinning")
+    return found
 
 
 def find(name: str) -> type[Network]:

@@ -67,6 +67,7 @@ IMAGES: Final = (
     "pause",
     "python",
     "redis",
+    "stand_in",
     "test_webserver",
     "tools.ubuntu",
     "demos.webapp_color",

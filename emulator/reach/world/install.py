@@ -1,0 +1,120 @@
+"""Creates a planned world's objects in its cluster, and waits until they have taken effect."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, key_of, resource_version
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, EVENTS, NODES, PODS
+from podwire.emulator.reach.world.objects import identity
+from podwire.emulator.reach.world.plan import WORKLOAD_ANNOTATION
+from podwire.emulator.testing.objects import Objects
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.reach.world.plan import World
+
+# Concurrent requests.  Nodes handle the changes of one batch together.
+MAX_BATCH: Final = 256
+POLL_S: Final = 0.5
+# Longer than any daemon defers a change.  In virtual time, where work takes no time, nodes have
+# therefore applied everything after so long without a change.
+QUIET_S: Final = 3.0
+# A pod that is not ready after so long without any change stays so.
+STUCK_S: Final = 45.0
+# Pods that fail again and again never stop changing.
+MAX_WAIT_S: Final = 600.0
+
+
+async def install(world: World, api: RestClient, progress: Callable[[str], None]) -> None:
+    """Create the objects, and return when the cluster has settled.
+
+    Raises UsageError for an object that the API server rejects.  A pod that cannot be scheduled
+    stays Pending, with the reason in its condition PodScheduled.
+    """
+    kinds = Objects(api)
+    total, done = len(world.objects), 0
+    for stage in world.stages:
+        for start in range(0, len(stage), MAX_BATCH):
+            batch = stage[start : start + MAX_BATCH]
+            await kinds.kind("pods")  # loads the API's kinds once, not for each request
+            results = await asyncio.gather(
+                *(_create(kinds, e) for e in batch), return_exceptions=True
+            )
+            for obj, error in zip(batch, results, strict=True):
+                if isinstance(error, ApiError | UsageError):
+                    origin = world.origins.get(identity(obj), "the input")
+                    raise UsageError(f"{origin}: {obj['kind']} {name_of(obj)}: {error}") from None
+                if error is not None:
+                    raise error
+            done += len(batch)
+            progress(f"created {done} of {counted(total, 'object')}")
+        # Controllers must find the input's pods, and nodes save work if pods precede the rest.
+        if stage[0]["kind"] in ("Pod", "Deployment"):
+            await settle(api, quiet_s=POLL_S)
+    progress("waiting for pods")
+    pods = await settle(api, world.workloads)
+    for key in sorted(world.workloads.keys() - _workloads(pods)):
+        events = (await api.list(EVENTS, key[0], field_selector="reason=FailedCreate")).items
+        why = next((f": {each['message']}" for each in events), "")
+        raise UsageError(f"{world.workloads[key]}: {key[1]} gets no pod{why}")
+
+
+async def _create(kinds: Objects, obj: Object) -> None:
+    resource, api = (await kinds.kind_of(obj)).resource, kinds.client
+    place = resource, namespace_of(obj), name_of(obj)
+    try:
+        await api.create(resource, obj)
+    except ApiError as error:
+        # Every cluster has some namespaces, service accounts and tiers.
+        if not error.is_already_exists or "template" in obj.get("spec", {}):
+            raise
+        await api.patch(*place, obj)
+    if "status" in obj:
+        await api.patch(*place, {"status": obj["status"]}, subresource="status")
+
+
+async def settle(
+    api: RestClient, workloads: Collection[tuple[str, str]] = (), *, quiet_s: float = QUIET_S
+) -> Sequence[Object]:
+    """Wait until pods and endpoints stop changing, and return the pods.
+
+    Each pod is then ready, unschedulable, on a failed node, or stuck.  ``workloads`` are those
+    that must have a pod, as in ``World``.  Raises PodwireError if the changes do not stop.
+    """
+    now = asyncio.get_running_loop().time
+    began = changed = now()
+    last: object = None
+    while True:
+        pods, slices, nodes = [(await api.list(e)).items for e in (PODS, ENDPOINTSLICES, NODES)]
+        if (versions := [resource_version(each) for each in (*pods, *slices)]) != last:
+            last, changed = versions, now()
+        failed = {name_of(each) for each in nodes if not is_true(each, "Ready")}
+        waiting = [each for each in pods if not _is_final(each, failed)]
+        is_complete = not waiting and _workloads(pods).issuperset(workloads)
+        if now() - changed >= (quiet_s if is_complete else STUCK_S):
+            return pods
+        if now() - began > MAX_WAIT_S:
+            which = "".join(f": pod {key_of(each)} is not ready" for each in waiting[:1])
+            raise PodwireError(f"the cluster did not settle within {MAX_WAIT_S:g} s{which}")
+        # The longer it takes, the more pods there are to list.
+        await asyncio.sleep(max(POLL_S, (now() - began) / 4) if not is_complete else quiet_s)
+
+
+def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
+    if pod["spec"].get("nodeName") in failed_nodes:
+        return True
+    is_unschedulable = (condition_of(pod, "PodScheduled") or {}).get("status") == "False"
+    return is_unschedulable or (is_true(pod, "Ready") and not is_deleting(pod))
+
+
+def _workloads(pods: Sequence[Object]) -> set[tuple[str, str]]:
+    return {(namespace_of(pod), annotations_of(pod).get(WORKLOAD_ANNOTATION, "")) for pod in pods}
