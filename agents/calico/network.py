@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
+    from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fabric.layout import Rack
     from podwire.emulator.cluster.spec.fields import Fields
@@ -348,6 +349,13 @@ class Calico(Network):
         from podwire.agents.calico.parts.policy_problems import problems
 
         return list(problems(objects))
+
+    @classmethod
+    def manifest_kinds(cls) -> Sequence[ManifestKind]:
+        """Its resources, in calicoctl's form and as custom resources."""
+        from podwire.agents.calico.parts.manifests import manifest_kinds
+
+        return list(manifest_kinds())
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet calico-node."""

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network.command_line import Demo
+    from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.agents.pod_network.node import Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fabric.layout import Rack
@@ -220,6 +221,10 @@ class Network:
     @classmethod
     def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
         """Return what ``podwire diagnose`` reports about the network's own kinds of policies."""
+
+    @classmethod
+    def manifest_kinds(cls) -> Sequence[ManifestKind]:
+        """Return the network's own kinds for ``podwire reach``; only built-in networks have any."""
         return ()
 
     def system_pod(self) -> SystemPod | None:

@@ -43,8 +43,11 @@ def read_text_file(name: str) -> str:
     return decode_text(data, name)
 
 
-def decode_text(data: bytes, name: str) -> str:
-    """Decode a file's content; UsageError if it is not text or in another encoding."""
+def decode_text(data: bytes, name: str, *, is_secret: bool = False) -> str:
+    """Decode a file's content; UsageError if it is not text or in another encoding.
+
+    The error quotes no word of a file that ``is_secret``.
+    """
     # By the byte order mark, or by the positions of zero octets at the beginning.
     encoding = json.detect_encoding(data)
     try:
@@ -52,7 +55,8 @@ def decode_text(data: bytes, name: str) -> str:
     except UnicodeDecodeError as error:
         if encoding.startswith("utf-8"):
             # Not ``data``: the position does not count the byte order mark.
-            raise UsageError(f"{name}: {_not_utf8(error.object, error.start, name)}") from None
+            problem = _not_utf8(error.object, error.start, name, is_secret)
+            raise UsageError(f"{name}: {problem}") from None
         raise UsageError(
             f"{name}: not a text file, or damaged: it starts as {encoding.upper()}, but byte "
             f"{error.start + 1} is invalid ({error.reason})"
@@ -63,7 +67,7 @@ def decode_text(data: bytes, name: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _not_utf8(data: bytes, at: int, name: str) -> str:
+def _not_utf8(data: bytes, at: int, name: str, is_secret: bool) -> str:
     """Return where a file is not UTF-8, the likely text there, and how to convert the file."""
     if 0 in data:
         return "not a text file"
@@ -74,6 +78,8 @@ def _not_utf8(data: bytes, at: int, name: str) -> str:
     try:
         line = data[begin:].split(b"\n", 1)[0].decode(_LIKELY_ENCODING)
     except UnicodeDecodeError:
+        line = ""
+    if is_secret or not line:
         return f"{problem}; save the file in UTF-8"
     start = max(line.rfind(" ", 0, at - begin) + 1, at - begin - _MAX_WORD)
     # No word is left if the wrong byte is a no-break space.

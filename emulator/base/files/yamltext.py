@@ -70,10 +70,10 @@ def _describe(error: yaml.YAMLError, text: str) -> str:
         if mark is None:
             return problem
         line, column = mark.line, mark.column
-    return f"line {line + 1}, column {column + 1}: {problem}{_cause(text, line)}"
+    return f"line {line + 1}, column {column + 1}: {problem}{likely_cause(text, line)}"
 
 
-def _cause(text: str, last: int) -> str:
+def likely_cause(text: str, last: int) -> str:
     """Return a hint if the error has one of the common causes that are easy to miss."""
     lines = text.split("\n")[: last + 1]
     line = lines[-1]

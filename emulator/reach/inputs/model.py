@@ -53,6 +53,7 @@ class Inputs:
     unenforced: tuple[Unenforced, ...]
     skipped_files: tuple[str, ...]
     skipped_kinds: Mapping[str, int]
+    warnings: tuple[str, ...] = ()
 
     def of_kind(self, kind: str, group: str | None = None) -> list[Object]:
         """Return the objects of a kind, of any API group unless ``group`` is given."""
