@@ -18,12 +18,15 @@ class Reading(NamedTuple):
     ``object`` is what the cluster gets, if anything.  ``problems`` are "field.path: message".
     ``unenforced`` names the parts that have no effect here, and ``selects`` takes a pod and its
     namespace's labels and returns whether they may apply to it; None stands for every pod.
+    ``original`` is the kind and name of the object from which a controller generates this one.
     """
 
     object: Object | None = None
     problems: Sequence[str] = ()
     unenforced: Sequence[str] = ()
     selects: Callable[[Object, Mapping[str, str]], bool] | None = None
+    warnings: Sequence[str] = ()
+    original: tuple[str, str] | None = None
 
 
 class ManifestKind(NamedTuple):

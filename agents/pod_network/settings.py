@@ -221,6 +221,7 @@ class Network:
     @classmethod
     def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
         """Return what ``podwire diagnose`` reports about the network's own kinds of policies."""
+        return ()
 
     @classmethod
     def manifest_kinds(cls) -> Sequence[ManifestKind]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.felix.core.entities import policy_selector
-from podwire.agents.calico.kubecontrollers.core import conversion
+from podwire.agents.calico.kubecontrollers.core import cluster_policies, conversion
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources.errors import ValidationError
 from podwire.agents.calico.resources.kinds import API_VERSION, KINDS, name_of, namespace_of, spec_of
@@ -44,8 +44,6 @@ def _read(written: Object) -> Reading:
     problems = [_unknown(written["kind"], path) for path in unknown_paths(written)]
     if not isinstance(written.get("spec") or {}, dict):
         problems.append("spec: must be a mapping")
-    if name_of(written).startswith(conversion.POLICY_PREFIX):
-        problems.append("metadata.name: this is a copy of a Kubernetes NetworkPolicy; use that one")
     try:
         resource = prepare({**drop_nulls(written), "apiVersion": API_VERSION})
     except ValidationError as error:
@@ -59,9 +57,13 @@ def _read(written: Object) -> Reading:
 
 
 def _read_policy(policy: Resource) -> Reading:
-    spec, reasons = spec_of(policy), unenforced(policy)
+    spec, name, reasons = spec_of(policy), name_of(policy), unenforced(policy)
+    if name.startswith(conversion.POLICY_PREFIX):
+        return Reading(original=("NetworkPolicy", name.removeprefix(conversion.POLICY_PREFIX)))
+    if original := cluster_policies.origin_of(name):
+        return Reading(original=original)
     if spec["tier"] in ("", "default"):
-        policy["metadata"]["name"] = storage_name(name_of(policy))
+        policy["metadata"]["name"] = storage_name(name)
     for direction in spec.keys() & {"ingress", "egress"}:
         spec[direction] = [rule for rule in items(spec, direction) if not unsupported_match(rule)]
     # The labels of service accounts are not known here, so any account may match.

@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_o
 from podwire.emulator.kube.apimachinery.schema.structural import unknown_fields
 from podwire.emulator.kube.cluster_policy import kinds as cluster_policies
 from podwire.emulator.kube.cluster_policy.definitions import SCHEMAS
-from podwire.emulator.kube.cluster_policy.validation import errors, unenforced
+from podwire.emulator.kube.cluster_policy.validation import errors, omissions, unenforced
 from podwire.emulator.reach.inputs import foreign
 from podwire.emulator.reach.inputs.model import group_of
 from podwire.emulator.reach.inputs.validation import is_exported, read_builtin, read_custom
@@ -121,4 +121,4 @@ def _read_cluster_policy(obj: Object) -> Reading:
     subject = dig(obj, "spec", "subject")
     namespaces = dig(subject, "namespaces") or dig(subject, "pods", "namespaceSelector")
     selects = foreign.selection(dig(subject, "pods", "podSelector"), namespaces)
-    return Reading(obj, (), unenforced(obj), selects)
+    return Reading(obj, (), unenforced(obj), selects, omissions(obj))

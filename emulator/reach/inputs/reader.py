@@ -90,13 +90,21 @@ class _Reader:
             raise UsageError(f"{label}: no Kubernetes objects found in YAML or JSON")
 
     def finish(self) -> Inputs:
+        entries = [self._entries[key] for key in sorted(self._entries)]
+        present = {key[:3] for key in self._entries}
+        for each in entries:
+            title = f"{each.origin}: {_title(each.written)}"
+            self._warnings += [f"{title}: {warning}" for warning in each.reading.warnings]
+            if each.reading.original:
+                kind, name = each.reading.original
+                if (kind, namespace_of(each.written), name) not in present:
+                    self.report(f"{title}: this is generated from the {kind} {name}; add that one")
         if self._errors:
             if self._error_count > MAX_ERRORS:
                 self._errors.append(f"and {self._error_count - MAX_ERRORS} more errors")
             if any("kustomization.y" in name for name in self._skipped_files):
                 self._errors.append("to apply patches: kubectl kustomize DIR | podwire reach -")
             raise UsageError("\n".join(self._errors))
-        entries = [self._entries[key] for key in sorted(self._entries)]
         documents = [Document(e.reading.object, e.origin) for e in entries if e.reading.object]
         if not documents:
             raise UsageError("the input has no workload, Service or policy that Podwire can use")

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.reach.inputs.reader import read
 
 if TYPE_CHECKING:
@@ -128,6 +129,23 @@ def test_other_workloads_become_deployments(header: str, selector: str) -> None:
     [found] = read([manifest(header, spec)]).of_kind("Deployment", "apps")
     assert found["spec"]["selector"] == yaml.safe_load(WEB)
     assert found["spec"]["template"]["metadata"]["labels"]["app"] == "web"
+
+
+def test_a_generated_policy_needs_its_original() -> None:
+    copy = manifest("projectcalico.org/v3 NetworkPolicy")
+    copy["metadata"]["name"] = "knp.default.a"
+    original = manifest("networking.k8s.io/v1 NetworkPolicy")
+    assert len(read([copy, original]).documents) == 1
+    with pytest.raises(UsageError, match="generated from the NetworkPolicy a; add that one"):
+        read([copy, NAMESPACE])
+
+
+def test_an_omitted_selector_causes_a_warning() -> None:
+    spec = "{priority: 1, subject: {pods: {podSelector: {}}}}"
+    [warning] = read(
+        [manifest("policy.networking.k8s.io/v1alpha1 AdminNetworkPolicy", spec)]
+    ).warnings
+    assert "AdminNetworkPolicy a: spec.subject.pods.namespaceSelector is missing" in warning
 
 
 def test_an_unknown_workload_causes_a_warning() -> None:

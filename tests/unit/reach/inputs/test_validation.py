@@ -70,7 +70,6 @@ def test_any_misspelled_key_of_a_policy_is_an_error_in_its_line(
         ("endPort: 8100", "future: 1", "spec.ingress[0].ports[0].future: unknown field"),
         ("action: Deny", "action: Drop", "GlobalNetworkPolicy no-telnet: spec.ingress[0].action"),
         ("ports: [23]", "ports: [70000]", "destination.ports[0]: Port = '70000' (invalid port)"),
-        ("name: no-telnet", "name: knp.default.a", "copy of a Kubernetes NetworkPolicy"),
         ("priority: 5", "priority: 5000", "ClusterNetworkPolicy monitoring: spec.priority"),
         ("name: monitoring", "name: Monitoring", "metadata.name: Invalid value"),
         ("kind: NetworkPolicy", "kind: NetworkPolcy", "did you mean NetworkPolicy?"),
