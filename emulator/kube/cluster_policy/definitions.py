@@ -1,4 +1,4 @@
-"""The definitions of the cluster-wide policies, with the fields of the experimental channel."""
+"""The definitions of the cluster-wide policies; they accept what either upstream channel does."""
 
 from __future__ import annotations
 
@@ -78,13 +78,7 @@ def _spec(resource: Resource, actions: str, most: int, **fields: Object) -> Obje
         ports: _some(_one_of(**numbered, **{named: TEXT}), most),
     }
     ingress = record("action from", **common, **{"from": _some(_one_of(**inside), most)})
-    is_outside, names = " || ".join(f"has(peer.{each})" for each in outside), "/".join(outside)
-    egress = _checked(
-        record("action to", **common, to=_some(_one_of(**inside, **outside), most)),
-        f"!(self.to.exists(peer, {is_outside}) && has(self.{ports}) "
-        f"&& self.{ports}.exists(port, has(port.{named})))",
-        f"{names} peer cannot be set with namedPorts since there are no namedPorts for {names}",
-    )
+    egress = record("action to", **common, to=_some(_one_of(**inside, **outside), most))
     return record(
         " ".join(("subject", *fields)),
         **fields,

@@ -6,13 +6,12 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.cel.strategy import with_rules
-from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items
 from podwire.emulator.kube.apimachinery.resources import Strategy
-from podwire.emulator.kube.apimachinery.schema.structural import fill_in, unknown_fields, validate
+from podwire.emulator.kube.apimachinery.schema.structural import fill_in, validate
 from podwire.emulator.kube.cluster_policy.definitions import SCHEMAS
-from podwire.emulator.kube.cluster_policy.kinds import CLUSTER, GROUP, PEERS, RESOURCES
+from podwire.emulator.kube.cluster_policy.kinds import CLUSTER, PEERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,15 +21,6 @@ if TYPE_CHECKING:
 
 _EXPERIMENTAL: Final = ("nodes", "domainNames")
 _OF_PODS: Final = ("namespaceSelector", "podSelector")
-
-
-def problems(policy: Object) -> list[str]:
-    """Return one ``field: message`` for each reason why the API server rejects a policy."""
-    known = [f"{GROUP}/{each.version} {each.kind}" for each in RESOURCES]
-    if (given := f"{policy.get('apiVersion')} {policy.get('kind')}") not in known:
-        return [f"apiVersion: {given} is not served; use one of: {', '.join(known)}"]
-    unknown = unknown_fields(policy, SCHEMAS[policy["kind"]])
-    return [*(f"{dotted(each)}: unknown field" for each in unknown), *map(str, errors(policy))]
 
 
 def errors(policy: Object) -> list[FieldError]:
