@@ -61,7 +61,12 @@ def read_builtin(resource: ResourceType, obj: Object) -> Reading:
     for number, container in enumerate(items(obj, "spec", "containers") if is_dump else ()):
         container.setdefault("name", f"container-{number}")
     trial = copy_json(obj)
-    trial["metadata"].setdefault("uid", "0")
+    assigned = {
+        "uid": "0",
+        "creationTimestamp": "",
+        **({"resourceVersion": "1"} if is_dump else {}),
+    }
+    trial["metadata"] = assigned | trial["metadata"]
     trial.pop("status", None)
     try:
         strict.check(trial, resource.schema, shapes(), strict=False)

@@ -124,6 +124,25 @@ def test_a_trimmed_dump_is_accepted_but_not_such_a_manifest() -> None:
     assert found["spec"]["containers"] == [{**container, "name": "container-0"}]
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "{apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.apps},"
+        " spec: {group: apps, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}",
+        "{apiVersion: discovery.k8s.io/v1beta1, kind: EndpointSlice, metadata: {name: a, uid: a1},"
+        " addressType: IPv4}",
+        "{apiVersion: v1, kind: Service, metadata: {name: a, uid: a1},"
+        " spec: {ports: [port: 80], trafficDistribution: PreferSameNode}}",
+        "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: a}, status: {}}",
+        "{apiVersion: batch/v1, kind: Job, metadata: {name: a, ownerReferences: [name: b]}, spec:"
+        " {selector: {matchLabels: &l {controller-uid: a1}}, template: {metadata: {labels: *l},"
+        " spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}",
+    ],
+)
+def test_objects_that_a_cluster_has_completed_are_accepted(text: str) -> None:
+    assert len(read([yaml.safe_load(text)]).documents) == 1
+
+
 def slots(value: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(value, dict | list):
         for slot in list(value) if isinstance(value, dict) else range(len(value)):
