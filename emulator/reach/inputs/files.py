@@ -58,7 +58,8 @@ def texts(source: str) -> Iterator[tuple[str, str]]:
 
 def _walk(top: Path) -> list[Path]:
     found: list[Path] = []
-    pending, seen = [top], set()
+    seen: set[Path] = set()
+    pending = [top]
     while pending:
         if len(found) + len(seen) + len(pending) > MAX_FILES:
             raise UsageError(f"{top}: more than {MAX_FILES} files; is it the right directory?")

@@ -93,7 +93,7 @@ class Parsed:
 
     def _read_yaml(self, text: str) -> None:
         try:
-            self._loader = FastLoader(text)
+            self._loader: Any = FastLoader(text)  # type: ignore[call-arg]
             while (event := self._loader.get_event()) is not None:
                 if isinstance(event, yaml.NodeEvent):
                     self._anchors.clear()
