@@ -57,6 +57,9 @@ if TYPE_CHECKING:
         State,
         Topology,
     )
+    from podwire.emulator.reach.core.report import Connection, FlowResult, ReachFinding
+    from podwire.emulator.reach.result import Reachability
+    from podwire.emulator.reach.run import reach
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.instances.instance import current_pod
     from podwire.emulator.testing.labels import sometimes
@@ -87,6 +90,7 @@ __all__ = [
     "Chaos",
     "Cluster",
     "Completed",
+    "Connection",
     "Depth",
     "DropOrigin",
     "Event",
@@ -96,6 +100,7 @@ __all__ = [
     "FaultRetargeted",
     "Finding",
     "FindingKind",
+    "FlowResult",
     "Hop",
     "Impairment",
     "Incident",
@@ -116,6 +121,8 @@ __all__ = [
     "Prefix",
     "ProcessFault",
     "Program",
+    "ReachFinding",
+    "Reachability",
     "Response",
     "Role",
     "Segment",
@@ -133,6 +140,7 @@ __all__ = [
     "UsageError",
     "WsgiApp",
     "current_pod",
+    "reach",
     "run",
     "sometimes",
 ]
@@ -155,6 +163,9 @@ _SOURCES = {
     "emulator.net.topology": (
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
+    "emulator.reach.core.report": "Connection FlowResult ReachFinding",
+    "emulator.reach.result": "Reachability",
+    "emulator.reach.run": "reach",
     "emulator.testing.cluster": "Cluster",
     "emulator.testing.labels": "sometimes",
     "emulator.testing.objects": "Manifest",

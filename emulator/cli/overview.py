@@ -26,6 +26,9 @@ _GROUPS: Final = {
         "learn": "repair a broken cluster in a guided lesson",
         "compare": "run one failure scenario on several pod networks and compare the results",
     },
+    "Check your manifests": {
+        "reach": "list the connections that manifests allow, and what a change opens or closes",
+    },
     "Manage clusters": {
         "up": "start a cluster",
         "list": "list the running and stopped clusters",

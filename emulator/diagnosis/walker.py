@@ -50,7 +50,7 @@ async def walk(
     Of many flows that fail alike, only some are returned.
     """
     async with contextlib.AsyncExitStack() as stack:
-        walker = _Walker(status, transport, stack)
+        walker = Walker(status, transport, stack)
         shared = await walker.aspects_of(flows) if len(flows) > MAX_UNSHARED else {}
         cover = Cover(shared)
         paths = await walker.paths_of([each for each in flows if each not in shared])
@@ -64,7 +64,7 @@ async def walk(
     return [found[each] for each in flows if each in found], walker.errors
 
 
-class _Walker:
+class Walker:
     def __init__(
         self, status: ClusterStatus, transport: Connector, stack: contextlib.AsyncExitStack
     ) -> None:

@@ -48,7 +48,7 @@ def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Attempt]:
             way = _way_of_failing(exchange), failure.flow.address if is_kubelets else ""
             if way in found or len(found) == MAX_LOSSES:
                 continue
-            attempt = _attempt(failure, exchange, view)
+            attempt = attempt_of(failure, exchange, view)
             if not is_intended(attempt, view):
                 found[way] = attempt
     return [*found.values()]
@@ -63,7 +63,7 @@ def _way_of_failing(exchange: Exchange) -> object:
     return end["node"], end["netns"], end["reason"], version_of(exchange.address), what
 
 
-def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
+def attempt_of(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
     flow = failure.flow
     client = Client(flow.node, flow.node, flow.source)
     if pod := evidence.pods_by_address.get(flow.source):

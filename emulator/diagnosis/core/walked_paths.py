@@ -56,7 +56,7 @@ class Path:
     _frames: list[Frame] = field(default_factory=list)
     _turns: int = 0
     # Of the stage: the first drop, and the next hop that each machine on the way still awaits.
-    _drop: str = ""
+    drop: str = ""
     _awaited: dict[str, str] = field(default_factory=dict)
     # The machine that began the stage, the last MTU that its segment exceeded, and earlier ones.
     _sender: str = ""
@@ -89,7 +89,7 @@ class Path:
         is_new = self._mtu not in (0, *self._tried) and len(self._tried) < MAX_MTU_STEPS
         if not work and is_new and self.stage != CONNECT:
             self._tried.add(self._mtu)
-            work[self._sender], self.steps, self._drop = {"repeats": True}, [], ""
+            work[self._sender], self.steps, self.drop = {"repeats": True}, [], ""
         self._turns += len(work)
         for name, fields in work.items():
             options = {key: n for (at, key), n in self.options.items() if n and at == name}
@@ -102,11 +102,11 @@ class Path:
             return []
         if report.stage > self.stage:
             self.stage, self._sender, self._mtu, self._tried = report.stage, name, 0, set()
-            self.steps, self._drop, self._awaited = [], "", {}
+            self.steps, self.drop, self._awaited = [], "", {}
         if report.stage == self.stage:
             self.steps += report.steps
             self._mtu = report.mtu or self._mtu
-            self._drop = self._drop or (report.drop and f"{name} {report.drop}")
+            self.drop = self.drop or (report.drop and f"{name} {report.drop}")
             self._awaited[name] = report.awaited
         self._frames += [Frame(*each) for each in report.frames]
         self.outcome = self.outcome or report.outcome
@@ -133,7 +133,7 @@ class Path:
     def kind(self) -> object:
         """What paths that fail in the same way have in common."""
         awaited = tuple(each for each in self._awaited.items() if each[1])
-        where = self._drop or awaited or tuple(self._awaited)[-1:]
+        where = self.drop or awaited or tuple(self._awaited)[-1:]
         return where, self.stage, self.flow.protocol, self.outcome and self.outcome["text"]
 
     def exchange(self, routers: frozenset[str]) -> Exchange:

@@ -1,0 +1,165 @@
+"""podwire reach: find the connections that manifests allow, without a running cluster."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.base.files.textfile import STDIN
+from podwire.emulator.cli.lifecycle.progress import CLEAR_LINE
+from podwire.emulator.map import trace_files
+from podwire.emulator.reach import run as runs
+from podwire.emulator.reach.core.flows import Question
+from podwire.emulator.reach.core.report import OUTSIDE
+from podwire.emulator.reach.result import Reachability
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Callable
+
+# Progress appears after this time, and then at this interval in a log.
+QUIET_S: Final = 5.0
+TERMINAL_EVERY_S: Final = 0.2
+_FORMATS: Final[dict[str, Callable[[Reachability], str]]] = {
+    "text": lambda report: f"{report}\n",
+    "json": lambda report: json.dumps(report.to_json(), indent=2) + "\n",
+    "markdown": lambda report: report.markdown() + "\n",
+    "html": Reachability.html,
+    "svg": Reachability.svg,
+}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "inputs",
+        metavar="PATH",
+        nargs="+",
+        help="a YAML or JSON file, a directory, or - for standard input; an object replaces one of "
+        "the same name in an earlier PATH",
+    )
+    parser.add_argument(
+        "--base",
+        metavar="PATH",
+        action="append",
+        default=[],
+        help="print what has been opened and closed since these manifests; can be repeated",
+    )
+    parser.add_argument(
+        "--without",
+        metavar="zone=NAME|node=NAME",
+        action="append",
+        default=[],
+        help="power off these nodes, wait for evictions, and print the diff; can be repeated",
+    )
+    parser.add_argument("--expect", metavar="FILE", help="check the flows that this file lists")
+    parser.add_argument(
+        "--from",
+        dest="source",
+        metavar="FROM",
+        help="show only this client; with --to, trace one flow, also from an outside address",
+    )
+    parser.add_argument(
+        "--to",
+        dest="target",
+        metavar="TO",
+        help="show only this workload or Service; with --from, TO:PORT as for 'podwire trace'",
+    )
+    parser.add_argument("--udp", action="store_true", help="use UDP for --from and --to")
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        default="default",
+        help="namespace of the objects and names that have none (default: default)",
+    )
+    parser.add_argument(
+        "--cluster-file",
+        metavar="FILE",
+        help="take address ranges and nodes from this cluster file",
+    )
+    parser.add_argument(
+        "--fail-on-findings",
+        action="store_true",
+        help="also exit with 1 if there are findings; with a diff, if there are new ones",
+    )
+    parser.add_argument(
+        "-o", "--output", choices=_FORMATS, default="text", help="output format (default: text)"
+    )
+    parser.add_argument("--svg", metavar="FILE", help="also write the picture as an SVG image")
+    parser.add_argument("--html", metavar="FILE", help="also write the picture and the report")
+
+
+def run(args: argparse.Namespace) -> int:
+    files = {each: name for each in ("svg", "html") if (name := getattr(args, each)) is not None}
+    trace_files.check({f"--{option}": name for option, name in files.items()})
+    is_single = args.source is not None and args.target is not None
+    if is_single and (
+        args.expect or args.fail_on_findings or files or args.output in ("html", "svg")
+    ):
+        raise UsageError(
+            "--from with --to traces one flow, so it cannot be combined with --expect, "
+            "--fail-on-findings or a picture"
+        )
+    if args.udp and not is_single:
+        raise UsageError("--udp requires --from and --to")
+    if [*args.inputs, *args.base, args.expect, args.cluster_file].count(STDIN) > 1:
+        raise UsageError("standard input can be read only once")
+    questions = [] if args.expect is None else runs.read_questions(args.expect, args.namespace)
+    if is_single:
+        protocol = "udp" if args.udp else "tcp"
+        questions = [Question(args.namespace, args.source, args.target, protocol)]
+    chosen = {} if is_single else {"source": args.source, "target": args.target}
+    names = {end: _full_name(e, args.namespace) for end, e in chosen.items() if e is not None}
+    request = runs.Request(
+        args.inputs,
+        args.base,
+        args.without,
+        questions,
+        args.namespace,
+        args.cluster_file,
+        not is_single,
+    )
+    progress = _Progress()
+    try:
+        report = runs.run(request, progress.show).only(**names)
+    finally:
+        progress.clear()
+    sys.stdout.write(_FORMATS[args.output](report))
+    for option, name in files.items():
+        try:
+            write_output_file(name, _FORMATS[option](report).encode())
+        except OSError as error:
+            raise PodwireError(f"--{option}: cannot write {name!r}: {error.strerror}") from None
+    has_findings = args.fail_on_findings and any(each.is_new for each in report.findings)
+    return max(report.exit_code, int(has_findings))
+
+
+def _full_name(name: str, namespace: str) -> str:
+    """Return a report's name for ``KIND/NAME``, ``SERVICE`` or ``SERVICE.NAMESPACE``."""
+    if ":" in name or name.replace(".", "").isdigit():
+        raise UsageError(f"{name!r}: an address or a port requires both --from and --to")
+    if name == OUTSIDE or name.count("/") > 1:
+        return name
+    service, *rest = name.split(".")
+    return f"{namespace}/{name}" if "/" in name else f"{(*rest, namespace)[0]}/service/{service}"
+
+
+class _Progress:
+    """Shows the current step of a long run on stderr."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._next_at = time.monotonic() + (1.0 if self._is_terminal else QUIET_S)
+
+    def show(self, step: str) -> None:
+        if (now := time.monotonic()) >= self._next_at:
+            self._next_at = now + (TERMINAL_EVERY_S if self._is_terminal else QUIET_S)
+            text = f"{CLEAR_LINE}{step}" if self._is_terminal else f"{step}\n"
+            print(text, end="", file=sys.stderr, flush=True)
+
+    def clear(self) -> None:
+        if self._is_terminal:
+            print(CLEAR_LINE, end="", file=sys.stderr, flush=True)

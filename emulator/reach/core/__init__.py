@@ -1,0 +1,1 @@
+"""Plans the probes of ``podwire reach``, and turns their results into a report."""

@@ -1,0 +1,86 @@
+"""The result of ``podwire reach``."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final, Literal
+
+from podwire.emulator.reach.core.ranges import NONE, Ranges, port_number, port_spans, ports_text
+
+Verdict = Literal["open", "by-address", "partial", "blocked", "unknown"]
+ProblemKind = Literal["dns", "service", "webhook", "api-server", "no-pod", "policy"]
+OUTSIDE: Final = "outside"
+
+
+@dataclass(frozen=True, slots=True)
+class Connection:
+    """The ports on which ``source`` can reach ``target``, in a ``Reachability``.
+
+    An end is a workload such as ``shop/deployment/web``, a Service such as ``shop/service/api``, or
+    ``outside`` with a range of addresses.  ``verdict`` is ``open``, ``by-address`` (the Service's
+    name does not resolve), ``partial`` (only between some pods), ``blocked`` or ``unknown``.  Only
+    a closed connection has a ``cause``.
+    """
+
+    source: str
+    target: str
+    verdict: Verdict
+    numbers: Ranges = field(repr=False)
+    depends_on_plugin: bool = False
+    cause: str = ""
+    addresses: Ranges = field(default=NONE, repr=False)
+
+    @property
+    def ports(self) -> dict[str, list[tuple[int, int]]]:
+        """The first and the last port of each range, by protocol: ``{"tcp": [(80, 80)]}``."""
+        return port_spans(self.numbers)
+
+    def has_port(self, port: int, protocol: str = "tcp") -> bool:
+        """Return whether it includes a port."""
+        return self.numbers.has(port_number(protocol, port))
+
+    def __str__(self) -> str:
+        return f"{self.source} -> {self.target}: {ports_text(self.numbers)}"
+
+    def __repr__(self) -> str:
+        return f"<{self}, {self.verdict}{self.cause and ': '}{self.cause}>"
+
+
+@dataclass(frozen=True, order=True)
+class ReachFinding:
+    """A fault that needs no expectation, in a ``Reachability``.
+
+    ``kind`` is ``dns``, ``service``, ``webhook``, ``api-server``, ``no-pod`` or ``policy``.
+    ``is_new`` is false if the base has the same fault.
+    """
+
+    subject: str
+    kind: ProblemKind
+    summary: str
+    cause: str
+    depends_on_plugin: bool = False
+    is_new: bool = True
+
+
+@dataclass(frozen=True)
+class FlowResult:
+    """The answer for one flow, in a ``Reachability``.
+
+    ``expected`` is "" for a flow without an expectation.  ``before`` is its verdict in the base.
+    """
+
+    namespace: str
+    source: str
+    target: str
+    protocol: str
+    expected: str
+    verdict: Verdict
+    cause: str
+    depends_on_plugin: bool = False
+    before: str = ""
+
+    @property
+    def ok(self) -> bool:
+        """Whether it has the expected verdict, or else that of the base, or else is open."""
+        wanted = self.expected or self.before or "open"
+        return self.verdict == wanted != "unknown"

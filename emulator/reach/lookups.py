@@ -1,0 +1,68 @@
+"""Finds the pods that cannot resolve the names of Services, with real DNS queries."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Lookup
+from podwire.emulator.diagnosis.prober import DNS_PORT
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.net.addr import address_or_none
+from podwire.emulator.reach.core.ranges import port_number
+from podwire.emulator.reach.core.services import flow
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_messages import LookupOutcome
+    from podwire.emulator.reach.core.ends import End
+    from podwire.emulator.reach.lab import Lab
+
+# Every cluster has this Service, and the search path completes the name.
+NAME: Final = "kubernetes.default"
+# Long enough for the resolver to repeat a query that was lost while ARP was resolved.
+TIMEOUT_S: Final = 6.0
+# Lookups at a time, well below the queue of a neighbor entry that is not resolved yet.
+MAX_PARALLEL: Final = 64
+
+
+async def failed_lookups(lab: Lab) -> dict[End, str]:
+    """Return the cause for each end of the input that cannot resolve a Service's name."""
+    ends, slots = [each for each in lab.ends if each.name], asyncio.Semaphore(MAX_PARALLEL)
+    controls = {each["name"]: each["control"] for each in lab.status["nodes"]}
+
+    async def look_up(end: End) -> LookupOutcome | None:
+        assert end.pod is not None
+        pod = namespace_of(end.pod), name_of(end.pod)
+        async with slots, NodeClient(controls[end.places[0].node], lab.cluster.control) as node:
+            return await node.probe_lookup(*pod, NAME, hosts_only=False, timeout_s=TIMEOUT_S)
+
+    outcomes = zip(ends, await asyncio.gather(*map(look_up, ends)), strict=True)
+    return {end: await _cause(lab, end, e) for end, e in outcomes if e is None or e["error"]}
+
+
+def uses_cluster_dns(end: End) -> bool:
+    """Return whether a pod's authors can have expected the names of Services to resolve."""
+    assert end.pod is not None
+    policy = dig(end.pod, "spec", "dnsPolicy")
+    is_node_daemon = end.is_host and namespace_of(end.pod) == "kube-system"
+    return policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not is_node_daemon)
+
+
+async def _cause(lab: Lab, end: End, outcome: LookupOutcome | None) -> str:
+    if outcome is None:
+        return "its container has not started"
+    policy, servers = dig(end.pod, "spec", "dnsPolicy"), tuple(outcome["servers"])
+    if end.is_host and policy == "ClusterFirst":
+        return (
+            "with hostNetwork, a pod uses cluster DNS only with dnsPolicy ClusterFirstWithHostNet"
+        )
+    if not policy.startswith("ClusterFirst"):
+        return f"with dnsPolicy {policy}, it asks {', '.join(servers)} instead of cluster DNS"
+    if outcome["error"] in UNANSWERED and address_or_none(servers[0]) is not None:
+        query = flow(end.places[0], servers[0], port_number("udp", DNS_PORT))
+        lookup = Lookup(NAME, "dns", (), (), outcome["error"], servers, tuple(outcome["search"]))
+        for path in (await lab.walk([query], lambda _: None))[query]:
+            if path.has_failed:
+                return await lab.cause(path, lookup)
+    return f"the DNS lookup of {NAME} ends with {outcome['error']}"

@@ -1,0 +1,1 @@
+"""Formats a report; names from the input stay text in every format."""

@@ -1,0 +1,1 @@
+"""Manifests and peers for the tests of ``podwire reach``."""
