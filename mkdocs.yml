@@ -76,6 +76,7 @@ nav:
       - incidents.md
       - lessons.md
   - Test:
+      - reach.md
       - testing.md
       - virtual-time.md
   - Reference:

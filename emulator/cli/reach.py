@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 # Progress appears after this time, and then at this interval in a log.
-QUIET_S: Final = 5.0
+QUIET_S: Final = 10.0
 TERMINAL_EVERY_S: Final = 0.2
 _FORMATS: Final[dict[str, Callable[[Reachability], str]]] = {
     "text": lambda report: f"{report}\n",
@@ -125,6 +125,9 @@ def run(args: argparse.Namespace) -> int:
     progress = _Progress()
     try:
         report = runs.run(request, progress.show).only(**names)
+    except PodwireError as error:
+        # Exit code 1 would be taken for a difference.
+        raise UsageError(str(error)) from None
     finally:
         progress.clear()
     sys.stdout.write(_FORMATS[args.output](report))
@@ -132,7 +135,7 @@ def run(args: argparse.Namespace) -> int:
         try:
             write_output_file(name, _FORMATS[option](report).encode())
         except OSError as error:
-            raise PodwireError(f"--{option}: cannot write {name!r}: {error.strerror}") from None
+            raise UsageError(f"--{option}: cannot write {name!r}: {error.strerror}") from None
     has_findings = args.fail_on_findings and any(each.is_new for each in report.findings)
     return max(report.exit_code, int(has_findings))
 
