@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.markup import markup, svg_file
-from podwire.emulator.reach.core.ranges import ports_text
+from podwire.emulator.reach.core.ranges import Ranges, ports_text, union
 from podwire.emulator.reach.core.report import OUTSIDE
 from podwire.emulator.reach.output.sections import sections, summary
 
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 # With more arrows than this, none can be followed; the changes are drawn first.
 MAX_ARROWS: Final = 2000
-# Up to this many arrows are labeled with their ports; all have a tooltip.
-MAX_LABELED: Final = 40
+# The characters below a name; each arrow has its own ports in a tooltip.
+MAX_PORTS_TEXT: Final = 28
 # Up to this many names are horizontal; more are written along the radius.
-MAX_HORIZONTAL: Final = 28
+MAX_HORIZONTAL: Final = 16
 _KINDS: Final = ("closed", "opened", "unknown", "limited", "open")
 _CHARACTER_WIDTH: Final = 7.4
 
@@ -87,35 +87,25 @@ def _arrows(report: Reachability) -> Arrows:
 def _scene(report: Reachability) -> Element:
     arrows = _arrows(report)
     drawn = sorted(arrows, key=lambda each: _KINDS.index(each[0]))[:MAX_ARROWS]
-    flagged = {each.subject: each.summary for each in report.findings}
+    flagged = {each.subject: each.summary for each in report.findings if "/" in each.subject}
     workloads = (each for each in report.names if "/service/" not in each)
-    names = sorted(
-        {
-            *workloads,
-            *(e for e in flagged if "/" in e),
-            *(end for _, *ends in drawn for end in ends),
-        }
-    )
-    spacing = 24 if len(names) > MAX_HORIZONTAL else 90
-    radius = max(170.0, len(names) * spacing / math.tau)
-    angles = {
-        name: math.tau * (at + 0.5) / len(names) - math.pi / 2 for at, name in enumerate(names)
-    }
+    names = sorted({*workloads, *flagged, *(end for _, *ends in drawn for end in ends)})
+    is_radial, step = len(names) > MAX_HORIZONTAL, math.tau / max(len(names), 1)
+    radius = max(220.0, (34 if is_radial else 130) / step)
+    angles = {name: step * (at + 0.5) - math.pi / 2 for at, name in enumerate(names)}
     points = {name: (radius * math.cos(e), radius * math.sin(e)) for name, e in angles.items()}
-    margin = 30 + _CHARACTER_WIDTH * max(map(len, names), default=0)
-    x, y = radius + margin, radius + (margin if len(names) > MAX_HORIZONTAL else 30)
-    by_source = defaultdict(list)
-    for key in reversed(drawn):
-        is_labeled = len(drawn) <= MAX_LABELED
-        by_source[key[1]].append(
-            _arrow(key[0], points[key[1]], points[key[2]], arrows[key], is_labeled)
-        )
-    groups = (
-        element(
-            "g", *by_source[e], _workload(e, angles, points[e], flagged.get(e)), class_="source"
-        )
-        for e in names
-    )
+    leaving, arriving = defaultdict(list), defaultdict[str, list[Ranges]](list)
+    for kind, source, target in reversed(drawn):
+        own = arrows[kind, source, target]
+        leaving[source].append(_arrow(kind, points[source], points[target], own))
+        arriving[target] += (each.numbers for each in own if kind in ("open", "limited"))
+    groups = []
+    for name in names:
+        turn = math.degrees(angles[name]) if is_radial else None
+        dot = _workload(name, points[name], turn, union(arriving[name]), flagged.get(name))
+        groups.append(element("g", *leaving[name], dot, class_="source"))
+    margin = 30 + _CHARACTER_WIDTH * max([MAX_PORTS_TEXT, *map(len, names)])
+    x, y = radius + margin, radius + (margin if is_radial else 40)
     omitted = len(arrows) - len(drawn)
     legend = _legend({kind for kind, _, _ in drawn}, bool(flagged), omitted, (12 - x, y + 10))
     box = f"{-x:.0f} {-y:.0f} {2 * x:.0f} {2 * y + 30:.0f}"
@@ -125,46 +115,39 @@ def _scene(report: Reachability) -> Element:
 
 def _marker(kind: str) -> Element:
     tip = element("path", d="M0 0L9 4L0 8z", class_=f"tip {kind}")
-    size = {"markerWidth": 9, "markerHeight": 8, "markerUnits": "userSpaceOnUse"}
-    return element("marker", tip, id=kind, refX=17, refY=4, orient="auto", **size)  # type: ignore[arg-type]
+    size = {"markerWidth": "9", "markerHeight": "8", "markerUnits": "userSpaceOnUse"}
+    return element("marker", tip, id=kind, refX=17, refY=4, orient="auto", **size)
 
 
-def _arrow(
-    kind: str, start: Point, end: Point, own: Sequence[Connection], is_labeled: bool
-) -> Element:
+def _arrow(kind: str, start: Point, end: Point, own: Sequence[Connection]) -> Element:
     # Each direction and kind bends differently, so that no two arrows coincide.
     bend = 0.08 + 0.05 * _KINDS[::-1].index(kind)
     (x1, y1), (x2, y2) = start, end
     cx, cy = (x1 + x2) / 4 + (y2 - y1) * bend, (y1 + y2) / 4 - (x2 - x1) * bend
     curve = f"M{x1:.1f} {y1:.1f}Q{cx:.1f} {cy:.1f} {x2:.1f} {y2:.1f}"
     tooltip = "\n".join(printable(f"{each} ({kind}) {each.cause}").strip() for each in own)
-    path = element("path", element("title", tooltip), d=curve, marker_end=f"url(#{kind})")
-    # The point of the curve at two thirds of its way.
-    lx, ly = (x1 + 4 * cx + 4 * x2) / 9, (y1 + 4 * cy + 4 * y2) / 9
-    ports = ports_text(own[0].numbers)
-    ports = ports if len(own) == 1 and len(ports) < 24 else f"{ports[:20]}…"
-    label = element("text", ports, x=lx, y=ly) if is_labeled else None
-    return element("g", path, label, class_=f"arrow {kind}")
+    title = element("title", tooltip)
+    return element("path", title, d=curve, marker_end=f"url(#{kind})", class_=f"arrow {kind}")
 
 
-def _workload(name: str, angles: dict[str, float], at: Point, finding: str | None) -> Element:
-    angle, is_left = math.degrees(angles[name]), at[0] < -1
-    turn = angle - 180 * is_left if len(angles) > MAX_HORIZONTAL else 0
-    label = element(
-        "text",
-        printable(name),
-        x=-12 if is_left else 12,
-        y=4,
-        text_anchor="end" if is_left else None,
-    )
+def _workload(
+    name: str, at: Point, turn: float | None, ports: Ranges, finding: str | None
+) -> Element:
+    """Draw a dot with its name, and below that the ports on which it can be reached."""
+    is_left = at[0] < -1
+    x, anchor = (-12, "end") if is_left else (12, "start")
+    text = ports_text(ports)
+    text = text if len(text) <= MAX_PORTS_TEXT else f"{text[: MAX_PORTS_TEXT - 1]}…"
     kind = "outside" if name == OUTSIDE else "service" if "/service/" in name else ""
+    angle = 0 if turn is None else turn - 180 * is_left
     return element(
         "g",
         element("title", printable(finding or name)),
         element("circle", r=7),
-        label,
+        element("text", printable(name), x=x, y=4, text_anchor=anchor),
+        element("text", text, x=x, y=17, text_anchor=anchor, class_="ports"),
         class_=" ".join(filter(None, ("workload", kind, finding and "flagged"))),
-        transform=f"translate({at[0]:.1f} {at[1]:.1f}) rotate({turn:.1f})",
+        transform=f"translate({at[0]:.1f} {at[1]:.1f}) rotate({angle:.1f})",
     )
 
 
