@@ -5,6 +5,7 @@ Conventions for the pages:
 - A fenced ``sh`` block has one command per line.  Each command must exit with 0, unless the line
   ``<!-- exit code: N -->`` directly precedes the block.
 - A ``text`` block shows the output, both streams, of the preceding ``sh`` block.
+- A ``yaml`` block is only parsed.
 - In output, a line ``…`` matches any number of lines, and ``…`` within a line matches any text.
   Pod addresses (10.2.x.x) and Service addresses (10.3.x.x) match any address in their range.
   Blank lines and the amount of white space are ignored.
@@ -15,6 +16,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 from typing import Final
+
+import yaml
 
 ELLIPSIS: Final = "…"
 FENCE: Final = re.compile(
@@ -59,6 +62,8 @@ def parse(markdown: str) -> Page:
                 steps[-1] = replace(steps[-1], output=body)
             case "python":
                 python.append(body)
+            case "yaml":
+                yaml.safe_load(body)
             case _:
                 raise ValueError(f"neither commands, their output, nor Python:\n{block[0]}")
     return Page(tuple(steps), tuple(python))

@@ -1,4 +1,4 @@
-"""Runs the commands of Getting started, Incidents and the README as a reader types them.
+"""Runs the commands of the README and of three pages of the manual as a reader types them.
 
 tests/support/documented_commands.py describes the conventions that the pages follow.
 """
@@ -26,6 +26,7 @@ pytestmark = pytest.mark.e2e
 README: Final = "README.md"
 GETTING_STARTED: Final = "docs/getting-started.md"
 INCIDENTS: Final = "docs/incidents.md"
+REACH: Final = "docs/reach.md"
 # Counters that vary, so that the page cannot show them, but that must not be 0.
 EVIDENCE: Final = {
     INCIDENTS: (
@@ -40,6 +41,9 @@ NOT_RUN: Final = {
     "python3 -m venv ~/.venvs/podwire": "tests/e2e/packaging/test_installing.py",
     ". ~/.venvs/podwire/bin/activate": "tests/e2e/packaging/test_installing.py",
     "pip install .": "tests/e2e/packaging/test_installing.py",
+    "helm template shop ./chart | podwire reach -": "tests/e2e/cli/test_reach.py",
+    "podwire reach new/ --base old/ -o markdown": "tests/e2e/cli/test_reach.py",
+    "podwire reach dump.yaml --without zone=b": "tests/sim/reach/test_reach.py",
     "make demo": "tests/e2e/docs/test_demo.py",
     "make test": "it runs this test",
 }
@@ -91,6 +95,7 @@ def shell(home: Path) -> Iterator[Shell]:
     [
         (GETTING_STARTED, "stock"),
         (README, "built-in"),
+        (REACH, "built-in"),
         # It shows how long lookups take.
         pytest.param(INCIDENTS, "stock", marks=pytest.mark.serial),
     ],
@@ -116,14 +121,16 @@ def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: She
             assert matches(step.output, output), f"{page} shows:\n{step.output}\nGot:\n{output}"
     for pattern in EVIDENCE.get(page, ()):
         assert re.search(pattern, transcript), f"{pattern}\n{transcript}"
-    assert f"$ podwire {'incident' if page == INCIDENTS else 'trace'}" in transcript
+    subcommand = {INCIDENTS: "incident", REACH: "reach"}.get(page, "trace")
+    assert f"$ podwire {subcommand}" in transcript
     assert not (shell.podwire.home / "podwire").exists(), "the page leaves its cluster behind"
 
 
-def test_the_python_example_of_the_readme_passes(home: Path, tmp_path: Path) -> None:
-    (example,) = read(README).python
+@pytest.mark.parametrize("page", [README, REACH])
+def test_the_python_example_passes(page: str, home: Path, tmp_path: Path) -> None:
+    (example,) = read(page).python
     path = tmp_path / "test_example.py"
-    path.write_text(example)
+    path.write_text(example.replace('"examples/', f'"{ROOT}/examples/'))
     done = Podwire(home, "podwire").run([sys.executable, "-m", "pytest", "-q", str(path)])
     assert "1 passed" in done.out
 
