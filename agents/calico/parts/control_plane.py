@@ -6,11 +6,13 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.config import StorageRoot, Verdict
+from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.annotations import annotation_problem
 from podwire.agents.pod_network import ControlPlaneNetwork
+from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.schema.structural import unknown_fields
 from podwire.emulator.kube.client.announcements import NetworkRoutes
 from podwire.emulator.kube.client.resource import Resource
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
     from podwire.etcd.client import EtcdClient
 
 CONTROLLERS: Final = "calico-kube-controllers"
+# Of one converted policy, which has a rule for each peer and protocol; etcd accepts 1.5 MiB.
+MAX_CONVERTED_BYTES: Final = 1400 * 1024
 
 
 async def has_node(etcd: EtcdClient, name: str) -> bool:
@@ -101,6 +105,9 @@ def cluster_policy_admission(new: Object, old: Object | None, others: Iterable[O
     if (schema := SCHEMAS.get(str(new.get("kind")))) is None:
         return Verdict()
     errors = tuple((e.field, e.value, e.detail or e.body()) for e in validation.errors(new))
+    if not errors and (size := len(dump_json(global_policy(new)))) > MAX_CONVERTED_BYTES:
+        reason = f"its rules need more than {MAX_CONVERTED_BYTES} bytes in etcd; split the policy"
+        errors = (("spec", size, reason),)
     warnings = (*validation.unenforced(new), *validation.omissions(new))
     return Verdict(tuple(unknown_fields(new, schema)), errors, warnings)
 

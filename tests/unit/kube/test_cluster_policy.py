@@ -94,3 +94,11 @@ def test_an_empty_port_range_matches_nothing_and_the_protocol_defaults_to_tcp() 
     assert [(e["protocol"], e["destination"]) for e in spec["ingress"]] == [
         ("TCP", {"ports": [80]})
     ]
+
+
+def test_a_policy_whose_rules_do_not_fit_into_etcd_is_rejected() -> None:
+    written = policy("anp")
+    rule = {"action": "Deny", "from": [{"namespaces": {}}] * 100, "ports": [{"namedPort": "a"}]}
+    written["spec"]["ingress"] = [rule] * 25
+    ((_, _, reason),) = cluster_policy_admission(written, None, ()).errors
+    assert "split the policy" in reason
