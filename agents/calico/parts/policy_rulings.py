@@ -32,6 +32,9 @@ if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import End, Flow
 
     Objects = Mapping[str, Sequence[dict[str, Any]]]
+    LabelSets = Sequence[Mapping[str, str]]
+    # Those of a flow's source and destination.
+    Labels = tuple[LabelSets, LabelSets]
 
 _PROTOCOLS: Final = {"1": "icmp", "6": "tcp", "17": "udp", "58": "icmp", "icmpv6": "icmp"}
 _ACTIONS: Final[Mapping[str, Literal["allow", "deny", "pass"]]] = {
@@ -47,7 +50,8 @@ def rulings(flow: Flow, objects: Objects) -> Iterator[Ruling]:
     policies = policies_with_tiers(objects)
     if not (policies and flow.own.pod):
         return
-    own = next(label_sets(flow.own, objects))
+    labels = [*label_sets(flow.source, objects)], [*label_sets(flow.destination, objects)]
+    own = labels[flow.direction == "ingress"][0]
     ordered = sorted({DEFAULT, *(tier for _, tier in policies)})
     ranks = {tier: rank for rank, tier in enumerate(ordered, -ordered.index(DEFAULT))}
     for policy, tier in policies:
@@ -60,7 +64,7 @@ def rulings(flow: Flow, objects: Objects) -> Iterator[Ruling]:
             ruling = described(policy, tier)._replace(
                 tier=flows.Tier(ranks[tier], tier.passes), rank=_rank(policy, flow)
             )
-            yield _evaluated(ruling, policy, flow, objects)
+            yield _evaluated(ruling, policy, flow, labels)
 
 
 def policies_with_tiers(objects: Objects) -> list[tuple[dict[str, Any], Tier]]:
@@ -100,12 +104,12 @@ def _rank(policy: dict[str, Any], flow: Flow) -> float:
     return rank or math.copysign(math.ulp(0), -1 if mine < theirs else 1)
 
 
-def _evaluated(ruling: Ruling, policy: dict[str, Any], flow: Flow, objects: Objects) -> Ruling:
+def _evaluated(ruling: Ruling, policy: dict[str, Any], flow: Flow, labels: Labels) -> Ruling:
     near, name, namespace = [], name_of(policy), namespace_of(policy)
     ruling = ruling._replace(sort_name=f"{namespace}/{name}" if namespace else name)
     for number, written in enumerate(spec_of(policy).get(flow.direction) or (), 1):
         for rule in read_rules([written], namespace, version_of(flow.source.ip)):
-            misses = tuple(_misses(rule, written, flow, objects))
+            misses = tuple(_misses(rule, written, flow, labels))
             if not misses and rule.action in _ACTIONS:
                 origin = dig(written, "metadata", "annotations") if origin_of(name) else None
                 return ruling._replace(
@@ -141,7 +145,7 @@ def label_sets(end: End, objects: Objects) -> Iterator[Mapping[str, str]]:
 
 
 def _misses(
-    rule: PolicyRule, written: Mapping[str, Any], flow: Flow, objects: Objects
+    rule: PolicyRule, written: Mapping[str, Any], flow: Flow, labels: Labels
 ) -> Iterator[Miss]:
     wanted, excluded = (_PROTOCOLS.get(each, each) for each in (rule.protocol, rule.not_protocol))
     protocol = flow.protocol.upper()
@@ -155,11 +159,11 @@ def _misses(
         yield Miss(
             2, "other ICMP types", f"an echo request has type {echo}", f"Allow ICMP type {echo}"
         )
-    for side, word, entity, end in (
-        ("source", "from", rule.source, flow.source),
-        ("destination", "to", rule.destination, flow.destination),
+    for side, word, entity, end, sets in (
+        ("source", "from", rule.source, flow.source, labels[0]),
+        ("destination", "to", rule.destination, flow.destination, labels[1]),
     ):
-        yield from _address_misses(entity, written.get(side) or {}, word, end, objects)
+        yield from _address_misses(entity, written.get(side) or {}, word, end, sets)
         if (entity.ports and not _has_port(entity.ports, end, flow.protocol)) or _has_port(
             entity.not_ports, end, flow.protocol
         ):
@@ -169,7 +173,7 @@ def _misses(
 
 
 def _address_misses(
-    entity: EntityRule, written: Mapping[str, Any], word: str, end: End, objects: Objects
+    entity: EntityRule, written: Mapping[str, Any], word: str, end: End, labels: LabelSets
 ) -> Iterator[Miss]:
     if (entity.nets and not any(map(end.is_in, entity.nets))) or any(
         map(end.is_in, entity.not_nets)
@@ -177,7 +181,6 @@ def _address_misses(
         nets = ", ".join(entity.nets) or "addresses"
         nets += f" except {', '.join(entity.not_nets)}" if entity.not_nets else ""
         yield Miss(2, f"{word} {nets}", f"{end.name} has the address {end.ip}", f"Allow {end.ip}")
-    labels = [*label_sets(end, objects)] if entity.selector or entity.not_selector else []
     found = f"{end.name} is not a pod"
     if end.pod is not None:
         found = f"{end.name} has {labels_text(end.labels)} in namespace {end.namespace}"
