@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import DEFAULT_TIER, distance
 from podwire.emulator.base.text.phrases import listed
+from podwire.emulator.base.text.printable import printable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -51,7 +52,9 @@ def _overridden(first: Ruling | None, later: Sequence[Ruling]) -> str:
 
 
 def _rule(ruling: Ruling) -> str:
-    return f"rule {ruling.rule}" + (f' ("{ruling.rule_name}")' if ruling.rule_name else "")
+    return f"rule {ruling.rule}" + (
+        f' ("{printable(ruling.rule_name)}")' if ruling.rule_name else ""
+    )
 
 
 def _passed(ruling: Ruling) -> str:
