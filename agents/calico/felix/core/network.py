@@ -135,7 +135,8 @@ def _vxlan_routes(state: State, me: NodeInfo) -> list[Route]:
         if pool is None or pool.vxlan == "Never":
             continue
         if block.node == me.name:
-            routes.append(_vxlan_route(block.cidr))
+            # The blackhole for a block of one address would replace the route to its pod.
+            routes += [_vxlan_route(block.cidr)] if block.cidr.size > 1 else []
         elif (owner := nodes.get(block.node)) is not None:
             routes += _to_node(state, pool, me, owner, block.cidr)
         # A borrowed address is on another node than its block.
