@@ -22,6 +22,7 @@ from podwire.agents.calico.resources.errors import (
     DoesNotExistError,
 )
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of
+from podwire.agents.calico.store.datastore import MAX_TXN_OPS
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
@@ -36,7 +37,7 @@ from podwire.emulator.kube.client.resource import (
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from podwire.agents.calico.kubecontrollers.cluster_policies import ClusterPolicies
     from podwire.agents.calico.resources.kinds import Resource
@@ -157,13 +158,24 @@ class PolicyController:
         """Write what differs; returns False if a write should be retried."""
         writes = self._plan()
         settled = True
-        for resource in writes.create:
-            settled &= await self._try(self._client.create, resource)
+        for start in range(0, len(writes.create), MAX_TXN_OPS):
+            settled &= await self._create(writes.create[start : start + MAX_TXN_OPS])
         for resource in writes.update:
             settled &= await self._try(self._client.update, resource)
         for resource in writes.delete:
             settled &= await self._try(self._delete, resource)
         return settled
+
+    async def _create(self, resources: Sequence[Resource]) -> bool:
+        """Create resources together, since felix computes all policies after each transaction."""
+        if len(resources) == 1:
+            return await self._try(self._client.create, resources[0])
+        try:
+            await self._client.create_all(resources)
+        except (UsageError, DatastoreError, EtcdError):
+            half = len(resources) // 2
+            return await self._create(resources[:half]) & await self._create(resources[half:])
+        return True
 
     async def _try(
         self, write: Callable[[Resource], Awaitable[object]], resource: Resource

@@ -47,7 +47,7 @@ from podwire.agents.calico.store.datastore import Create, Delete, KVPair, Query,
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.base.clock import Clock
@@ -94,6 +94,20 @@ class ResourceClient:
 
     async def create(self, resource: Resource) -> Resource:
         """Create a resource; raises AlreadyExistsError, ValidationError."""
+        ready = await self._new(resource)
+        stored = self._to_datastore(ready)
+        try:
+            revision = await self._datastore.commit(Create(key_of_resource(stored), stored))
+        except AlreadyExistsError:
+            raise AlreadyExistsError(_label_of(ready)) from None
+        return _with_version(ready, revision)
+
+    async def create_all(self, resources: Iterable[Resource]) -> None:
+        """Create all resources with one transaction, or none; raises like ``create``."""
+        stored = [self._to_datastore(await self._new(each)) for each in resources]
+        await self._datastore.commit(*(Create(key_of_resource(each), each) for each in stored))
+
+    async def _new(self, resource: Resource) -> Resource:
         if resource.get("metadata", {}).get("resourceVersion"):
             raise ValidationError(
                 ErroredField(
@@ -111,12 +125,7 @@ class ResourceClient:
             metadata["creationTimestamp"] = self._clock.rfc3339()
         if not metadata.get("uid"):
             metadata["uid"] = str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
-        stored = self._to_datastore(ready)
-        try:
-            revision = await self._datastore.commit(Create(key_of_resource(stored), stored))
-        except AlreadyExistsError:
-            raise AlreadyExistsError(_label_of(ready)) from None
-        return _with_version(ready, revision)
+        return ready
 
     async def update(self, resource: Resource) -> Resource:
         """Replace a resource if its stored version is still ``metadata.resourceVersion``."""
