@@ -26,7 +26,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
-    from podwire.agents.calico.parts.pinning import Pinning
+    from podwire.agents.calico.parts.pinning import Pinning as Pinning
     from podwire.agents.pod_network import Network, Verb
 
 NETWORKS_GROUP: Final = "podwire.networks"

@@ -358,6 +358,13 @@ def has_name(text: str | None) -> bool:
     return isinstance(document, dict) and document.get("name") is not None
 
 
+def parse_cluster_file(text: str | None) -> dict[str, Any]:
+    """Return the fields of a cluster file, not yet validated; raises UsageError."""
+    document = _document(text)
+    _reject_other_tools(document)
+    return {name: document[name] for name in Fields(document, TOP).names()} if document else {}
+
+
 def _document(text: str | None) -> Any:
     if not text:
         return {}

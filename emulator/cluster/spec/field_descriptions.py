@@ -80,7 +80,10 @@ DESCRIPTIONS: Final = {
         "Let the pod and Service ranges overlap `cidr`, as in a VPC. kube-proxy then has no "
         "`clusterCIDR`. Keep the machines' addresses from pods with the pod network's fields."
     ),
-    "nodeNetwork.firstClient": "The first address for `clients`, instead of address 10.",
+    "nodeNetwork.firstClient": (
+        "The first address for `clients`, instead of address 10. They join a node's subnet that "
+        "contains it."
+    ),
     "dockerBridge": (
         "Gives every node an idle `docker0` bridge with this address, such as `172.18.0.1/16`."
     ),

@@ -60,7 +60,11 @@ def with_machines(
     taken.update(_addresses(spec))
     network = spec.node_network
     free = client_addresses(client_count, network, taken, spec.balancer_pool, spec.first_client)
-    clients = tuple(client_spec(f"client-{at}", ip, spec.segment) for at, ip in enumerate(free))
+    near = next((each for each in nodes if spec.first_client in each.network), None)
+    segment = spec.segment
+    if near and spec.first_client and all(ip in near.network for ip in free):
+        segment = segment._replace(cidr=near.network, gateway=near.gateway)
+    clients = tuple(client_spec(f"client-{at}", ip, segment) for at, ip in enumerate(free))
     return replace(spec, clients=clients)
 
 

@@ -31,7 +31,7 @@ MAX_CANDIDATES: Final = 2048
 
 def named_in(objects: Any) -> list[Prefix]:
     """Return the IPv4 addresses and prefixes that occur anywhere in JSON values."""
-    texts = set(re.findall(r'"(\d+\.\d+\.\d+\.\d+(?:/\d+)?)"', json.dumps(objects)))
+    texts = set(re.findall(r'"(\d+\.\d+\.\d+\.\d+(?:/\d+)?)"', json.dumps(objects, default=str)))
     return sorted(filter(None, (prefix_or_none(each, strict=False) for each in texts)))
 
 

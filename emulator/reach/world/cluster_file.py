@@ -115,7 +115,9 @@ class Site:
         for key, value in self.file.items():
             is_merged = isinstance(file.get(key), dict) and isinstance(value, dict)
             file[key] = file[key] | value if is_merged else value
-        file["nodes"] = [_entry(each, ranges.subnets) for each in self.nodes]
+        file["dns"] = False  # it is among the objects
+        gateways = {each: next(space.hosts(each, taken, 1)) for each in ranges.subnets}
+        file["nodes"] = [_entry(each, gateways, subnet) for each in self.nodes]
         return file, ranges
 
     def _api_server(self) -> tuple[int | None, int]:
@@ -220,10 +222,12 @@ class Site:
         }
 
 
-def _entry(node: Node, subnets: Sequence[Prefix]) -> dict[str, Any]:
-    length = next((f"/{each.length}" for each in subnets if node.ip in each), "")
+def _entry(node: Node, gateways: Mapping[Prefix, int], first: Prefix) -> dict[str, Any]:
+    subnet = next((each for each in gateways if node.ip in each), first)
+    place = {"ip": f"{format_ip(node.ip or 0)}/{subnet.length}"}
+    if subnet != first and "ip" not in node.entry:
+        place["gateway"] = format_ip(gateways[subnet])
     labels = node.labels
     if node.machine != node.name and len(node.name) <= len(node.machine):
         labels = {HOSTNAME: node.name, **labels}
-    ip = format_ip(node.ip or 0) + length
-    return {"ip": ip, **node.entry, "name": node.machine, "labels": labels}
+    return {**place, **node.entry, "name": node.machine, "labels": labels}

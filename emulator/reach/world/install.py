@@ -7,12 +7,19 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import (
+    condition_of,
+    dig,
+    is_true,
+    items,
+    name_of,
+    namespace_of,
+)
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, key_of, resource_version
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, EVENTS, NODES, PODS
+from podwire.emulator.reach.core.ends import WORKLOAD
 from podwire.emulator.reach.world.objects import identity
-from podwire.emulator.reach.world.plan import WORKLOAD_ANNOTATION
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -109,6 +116,13 @@ async def settle(
         await asyncio.sleep(max(POLL_S, (now() - began) / 4) if not is_complete else quiet_s)
 
 
+def why_not_ready(pod: Object) -> str:
+    """Return the scheduler's or the kubelet's reason for a pod that is not ready."""
+    waiting = (dig(each, "state", "waiting") for each in items(pod, "status", "containerStatuses"))
+    reasons = filter(None, (*waiting, *items(pod, "status", "conditions")))
+    return str(next((each["message"] for each in reasons if each.get("message")), "unknown"))
+
+
 def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
     if pod["spec"].get("nodeName") in failed_nodes:
         return True
@@ -117,4 +131,4 @@ def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
 
 
 def _workloads(pods: Sequence[Object]) -> set[tuple[str, str]]:
-    return {(namespace_of(pod), annotations_of(pod).get(WORKLOAD_ANNOTATION, "")) for pod in pods}
+    return {(namespace_of(pod), annotations_of(pod).get(WORKLOAD, "")) for pod in pods}

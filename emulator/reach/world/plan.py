@@ -23,8 +23,10 @@ from podwire.emulator.kube.client.meta import (
     pod_address_of,
     pod_ips,
 )
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.reach.core.ends import WORKLOAD
 from podwire.emulator.reach.inputs.model import group_of
+from podwire.emulator.reach.world.addresses import named_in
 from podwire.emulator.reach.world.cluster_file import Site, cluster_ip
 from podwire.emulator.reach.world.dns import find_dns
 from podwire.emulator.reach.world.nodes import choose_nodes
@@ -47,6 +49,7 @@ from podwire.emulator.reach.world.workloads import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
+    from podwire.agents.networks import Pinning
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.reach.inputs.model import Inputs
@@ -57,8 +60,6 @@ if TYPE_CHECKING:
 
     Annotate = Callable[[Mapping[str, str], int | None], dict[str, str]]
 
-# On each pod of the input: its top owner, such as ``deployment/web``.
-WORKLOAD_ANNOTATION: Final = "podwire.dev/workload"
 # All nodes and pods run in one process, and each node follows every pod.
 MAX_WORKLOADS: Final = 2000
 MAX_PODS: Final = 6000
@@ -67,6 +68,7 @@ MAX_NAMES: Final = 3
 _POLICY_GROUPS: Final = ("networking.k8s.io", "policy.networking.k8s.io")
 # These would replace the input's nodes, names or addresses.
 _UNSUPPORTED: Final = ("racks", "routers", "links", "nodeNames")
+_MERGED: Final = ("network", "nodeNetwork", "controlPlane", "etcd", "kubelet")
 
 
 @dataclass(frozen=True)
@@ -119,21 +121,7 @@ def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World
     if dns is not None:
         dns = _addressed(dns, services, ranges.services, cluster, notes)
         services = [e for e in services if identity(e) != identity(dns.service)] + [dns.service]
-    pools: list[Object] = []
-    if site.is_pinning:
-        machines = [each.ip or 0 for each in site.nodes]
-        others = (
-            cluster["controlPlane"]["ip"],
-            cluster["etcd"]["ip"],
-            *(cluster["nodeNetwork"][key] for key in ("gateway", "firstClient")),
-        )
-        machines += (parse_ip(each.partition(",")[0]) for each in others)
-        cluster["network"], pools = pinning.configure(
-            cluster["network"], ranges.pods, set(machines), site.pod_ips
-        )
-    elif pinned:
-        notes.append("Pods get new addresses, because this pod network cannot keep them.")
-    cluster["dns"] = False  # it is among the objects
+    pools = _with_network(cluster, site, ranges.pods, pinning)
     _check_enforced(cluster, policies, is_pinning=site.is_pinning)
     annotate: Annotate = pinning.annotations if site.is_pinning else lambda *_: {}
     by_namespace = defaultdict(list)
@@ -177,14 +165,33 @@ def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World
 
 
 def _checked(cluster_file: Mapping[str, Any]) -> dict[str, Any]:
-    file = dict(cluster_file)
+    file = {name: value for name, value in cluster_file.items() if value is not None}
     for name in filter(file.__contains__, _UNSUPPORTED):
         raise UsageError(f"{name}: cannot be combined with manifests or a dump; remove it")
     if file.get("ipFamily") == "ipv6":
         raise UsageError("ipFamily: manifests and dumps need IPv4; use ipv4 or dual")
     if isinstance(file.get("network"), str):
         file["network"] = {"type": file["network"]}
+    for name in filter(file.__contains__, _MERGED):
+        fields = Fields(file[name], name)
+        file[name] = {each: file[name][each] for each in fields.names() if each in fields}
     return file
+
+
+def _with_network(
+    cluster: dict[str, Any], site: Site, ranges: Sequence[Prefix], pinning: Pinning
+) -> list[Object]:
+    """Add the pod network's own fields to the cluster file, and return its objects."""
+    if not site.is_pinning:
+        if site.pod_ips:
+            site.notes.append("Pods get new addresses, because this pod network cannot keep them.")
+        return []
+    others = named_in([cluster[key] for key in ("controlPlane", "etcd", "nodeNetwork")])
+    machines = {each.ip or 0 for each in site.nodes} | {e.network for e in others if e.size == 1}
+    cluster["network"], pools = pinning.configure(
+        cluster["network"], ranges, machines, site.pod_ips
+    )
+    return pools
 
 
 def _check_size(count: int, limit: int, what: str) -> None:
@@ -290,7 +297,7 @@ def _workload_objects(
     def stand_in(workload: Workload, given: Object, address: int | None = None) -> Object:
         annotations = annotate(annotations_of(given), address)
         if not (stand_ins.dns and workload is stand_ins.dns.added):
-            annotations[WORKLOAD_ANNOTATION] = workload.label
+            annotations[WORKLOAD] = workload.label
         metadata = {"labels": dict(labels_of(given)), "annotations": annotations}
         return {"metadata": metadata, "spec": stand_ins.spec(workload.namespace, given)}
 

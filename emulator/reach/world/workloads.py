@@ -104,7 +104,9 @@ def find_workloads(documents: Sequence[Document]) -> list[Workload]:
         return found.setdefault(key, Workload(*key, owners.get(key, member).origin))
 
     # Of the revisions of an absent Deployment, the largest one provides the template.
-    for key, each in sorted(owners.items(), key=lambda e: e[1].object["spec"].get("replicas", 1)):
+    for key, each in sorted(
+        owners.items(), key=lambda e: dig(e[1].object, "spec", "replicas") or 0
+    ):
         workload = workload_of(key, each)
         top = owners.get((workload.namespace, workload.kind, workload.name), each)
         workload.source = top.object
@@ -116,10 +118,16 @@ def find_workloads(documents: Sequence[Document]) -> list[Workload]:
     return [each for _, each in sorted(found.items()) if each.pods or "template" in each.spec]
 
 
+def _controller_of(obj: Object) -> tuple[str, str] | None:
+    """Return the kind and name of an object's controller, unless a trimmed dump lacks them."""
+    owner = controller_of(obj) or {}
+    return (owner["kind"], owner["name"]) if owner.get("kind") and owner.get("name") else None
+
+
 def _owner(pod: Object) -> tuple[str, str]:
     """Return the kind and name of a pod's controller; those of the pod if it has none."""
-    if (owner := controller_of(pod)) and owner["kind"] != "Node":
-        return owner["kind"], owner["name"]
+    if (owner := _controller_of(pod)) and owner[0] != "Node":
+        return owner
     # Tools that tidy dumps remove the references.
     stem, revision = name_of(pod).rpartition("-")[0], labels_of(pod).get(HASH_LABEL)
     return ("ReplicaSet", stem) if stem.endswith(f"-{revision}") else ("Pod", name_of(pod))
@@ -129,9 +137,9 @@ def _parent(key: tuple[str, str, str], obj: Object | None, pod: Object) -> tuple
     """Return the owner of a controller; if ``obj`` is absent, its generated name shows that."""
     _, kind, name = key
     if obj is not None:
-        owner = controller_of(obj) or {"kind": ""}
-        above = _ALIASES.get(owner["kind"], owner["kind"])
-        return (above, owner["name"]) if above in ("Deployment", "CronJob") else None
+        above, name = _controller_of(obj) or ("", "")
+        above = _ALIASES.get(above, above)
+        return (above, name) if above in ("Deployment", "CronJob") else None
     stem, _, suffix = name.rpartition("-")
     hashes = (value for label, value in labels_of(pod).items() if label.endswith(HASH_LABEL))
     if kind == "ReplicaSet" and suffix in hashes:

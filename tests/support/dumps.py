@@ -1,0 +1,76 @@
+"""Builds the objects of manifests and dumps, for the tests of ``reach.world``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from podwire.emulator.reach.inputs.reader import read
+from podwire.emulator.reach.world.plan import World, plan
+
+Object = dict[str, Any]
+VERSIONS = {
+    **dict.fromkeys(("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet"), "apps/v1"),
+    **dict.fromkeys(("Job", "CronJob"), "batch/v1"),
+    "NetworkPolicy": "networking.k8s.io/v1",
+    "IPPool": "crd.projectcalico.org/v1",
+}
+
+
+def world_of(*objects: Any, file: Object | None = None) -> World:
+    return plan(read(objects), file)
+
+
+def obj(kind: str, name: str, labels: Object | None = None, **fields: Any) -> Object:
+    """``name`` may be ``NAMESPACE/NAME``."""
+    namespace, _, name = name.rpartition("/")
+    metadata: Object = {"name": name, "labels": labels or {}}
+    metadata |= {"namespace": namespace} if namespace else {}
+    return {"apiVersion": VERSIONS.get(kind, "v1"), "kind": kind, "metadata": metadata, **fields}
+
+
+def pod_spec(*ports: Object, **fields: Any) -> Object:
+    return {"containers": [{"name": "main", "image": "nginx", "ports": list(ports)}], **fields}
+
+
+def node(name: str, ip: str, **labels: str) -> Object:
+    return obj("Node", name, labels, status={"addresses": [{"type": "InternalIP", "address": ip}]})
+
+
+def pod(name: str, on: str, ip: str, labels: Object, owner: str = "", **spec: Any) -> Object:
+    """A running pod; ``owner`` is ``KIND/NAME``."""
+    status = {"phase": "Running", "podIP": ip}
+    made = obj("Pod", name, labels, spec=pod_spec(nodeName=on) | spec, status=status)
+    if owner:
+        kind, owner_name = owner.split("/")
+        reference = {"kind": kind, "name": owner_name, "uid": "1", "controller": True}
+        made["metadata"]["ownerReferences"] = [{"apiVersion": VERSIONS[kind], **reference}]
+    return made
+
+
+def workload(kind: str, name: str, spec: Object | None = None, **fields: Any) -> Object:
+    labels = {"app": name.rpartition("/")[2]}
+    template = {"metadata": {"labels": labels}, "spec": spec or pod_spec()}
+    if kind not in ("Job", "CronJob"):
+        selector = {"matchLabels": labels}
+        return obj(kind, name, spec={"selector": selector, "template": template, **fields})
+    template["spec"]["restartPolicy"] = "Never"
+    job = {"template": template}
+    cron = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job}}
+    return obj(kind, name, spec=(job if kind == "Job" else cron) | fields)
+
+
+def service(name: str, selector: Object | None, *ports: Object, **spec: Any) -> Object:
+    return obj("Service", name, spec={"selector": selector or {}, "ports": list(ports), **spec})
+
+
+def api_server(cluster_ip: str, ip: str, port: int) -> list[Object]:
+    subset = {"addresses": [{"ip": ip}], "ports": [{"name": "https", "port": port}]}
+    return [
+        service("kubernetes", None, {"name": "https", "port": 443}, clusterIP=cluster_ip),
+        obj("Endpoints", "kubernetes", subsets=[subset]),
+    ]
+
+
+def policy(name: str, selector: Object, direction: str, *rules: Object) -> Object:
+    spec = {"podSelector": {"matchLabels": selector}, "policyTypes": [direction.title()]}
+    return obj("NetworkPolicy", name, spec={**spec, direction: list(rules)})
