@@ -37,6 +37,7 @@ from podwire.emulator.host.watched_process import parent_process
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -106,10 +107,12 @@ def run_cluster(
     fresh: bool,
     detach: bool,
     only_new: bool = False,
+    after_up: Callable[[ClusterPlan], None] = lambda plan: None,
 ) -> int:
     """Start the cluster ``spec``; ``args`` has the options of ``add_lifetime_options``.
 
-    ``request`` is what it was made from; ``started_at`` is when the command began.
+    ``request`` is what it was made from; ``started_at`` is when the command began.  In the
+    foreground, ``after_up`` is called when the cluster is up; it must not block.
     """
     lifetime = begin(args)
     check_size(spec)
@@ -148,7 +151,7 @@ def run_cluster(
         if retention is not None:
             give_up(directory, retention)
         raise
-    return run_plan(plan, directory, lifetime, retention, started_at)
+    return run_plan(plan, directory, lifetime, retention, started_at, after_up)
 
 
 def run_plan(
@@ -157,6 +160,7 @@ def run_plan(
     lifetime: Lifetime,
     retention: RetentionPolicy,
     started_at: float,
+    after_up: Callable[[ClusterPlan], None] = lambda plan: None,
 ) -> int:
     """Run the processes of a prepared directory; to detach, INTERRUPTS must be blocked."""
     from podwire.emulator.cluster.launch import supervise
@@ -178,6 +182,7 @@ def run_plan(
         threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
         checked = (plan, status["nodes"])
         threading.Thread(target=warn_about_daemons, args=checked, daemon=True).start()
+        after_up(plan)
 
     try:
         end = supervise(

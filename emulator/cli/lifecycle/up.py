@@ -35,6 +35,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help=f"use a built-in cluster file instead: {', '.join(networks.PRESETS)}",
     )
+    parser.add_argument(
+        "--from",
+        dest="sources",
+        action="append",
+        metavar="PATH",
+        help="start a new cluster with stand-ins for the workloads of manifests or a dump, and "
+        "with their Services and policies; a file, a directory or - (repeatable)",
+    )
     parser.add_argument("--name", help=NAME_HELP)
     for option in FLAGS:
         add_flag(parser, option)
@@ -79,6 +87,14 @@ def add_flag(parser: argparse.ArgumentParser, option: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     started_at = time.monotonic()
+    if args.sources:
+        if args.listen is not None:
+            raise UsageError("--from cannot be combined with --listen")
+        if args.file == "-" and "-" in args.sources:
+            raise UsageError("--from: standard input already is the cluster file; pass a path")
+        from podwire.emulator.cli.lifecycle.up_from import run_from
+
+        return run_from(_request(args), args, started_at)
     with importing("podwire.agents.pod_network"):
         request, spec = request_of(args)
     return run_cluster(
@@ -94,6 +110,12 @@ def run(args: argparse.Namespace) -> int:
 
 def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
     """The cluster file with the options, and what they mean; a UsageError names the file."""
+    request = _request(args)
+    with name_file_in_errors(args.file):
+        return request, request.spec()
+
+
+def _request(args: argparse.Namespace) -> Request:
     if args.preset is not None and args.file is not None:
         raise UsageError("--preset cannot be combined with a cluster file")
     text = (
@@ -113,8 +135,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         with name_file_in_errors(args.file):
             name = request._replace(machine="").spec().name
         request = with_listen(request, name, args.listen, args.machine, fresh=args.fresh)
-    with name_file_in_errors(args.file):
-        return request, request.spec()
+    return request
 
 
 def name_override(option: str | None, path: str | None, text: str | None) -> str | None:
