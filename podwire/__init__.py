@@ -57,9 +57,9 @@ if TYPE_CHECKING:
         State,
         Topology,
     )
-    from podwire.emulator.reach.core.report import Connection, FlowResult, ReachFinding
+    from podwire.emulator.reach.core.report import Connection, FlowResult, ReachFinding, Verdict
     from podwire.emulator.reach.result import Reachability
-    from podwire.emulator.reach.run import reach
+    from podwire.emulator.reach.run import ReachInput, reach
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.instances.instance import current_pod
     from podwire.emulator.testing.labels import sometimes
@@ -122,6 +122,7 @@ __all__ = [
     "ProcessFault",
     "Program",
     "ReachFinding",
+    "ReachInput",
     "Reachability",
     "Response",
     "Role",
@@ -138,6 +139,7 @@ __all__ = [
     "Topology",
     "Trace",
     "UsageError",
+    "Verdict",
     "WsgiApp",
     "current_pod",
     "reach",
@@ -163,9 +165,9 @@ _SOURCES = {
     "emulator.net.topology": (
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
-    "emulator.reach.core.report": "Connection FlowResult ReachFinding",
+    "emulator.reach.core.report": "Connection FlowResult ReachFinding Verdict",
     "emulator.reach.result": "Reachability",
-    "emulator.reach.run": "reach",
+    "emulator.reach.run": "ReachInput reach",
     "emulator.testing.cluster": "Cluster",
     "emulator.testing.labels": "sometimes",
     "emulator.testing.objects": "Manifest",

@@ -16,6 +16,8 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import objects as api_objects
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net import addr, events, faults, topology
+from podwire.emulator.reach import run as reach_run
+from podwire.emulator.reach.core import report as reach_report
 from podwire.emulator.testing import objects, observed, schedule, sync
 from podwire.emulator.testing.serving import programs
 
@@ -44,6 +46,7 @@ RESULTS: Final = (
     podwire.FindingKind,
     podwire.Depth,
     podwire.Subject,
+    podwire.Reachability,
     podwire.Connection,
     podwire.FlowResult,
     podwire.ReachFinding,
@@ -79,10 +82,13 @@ ALIASES: Final = {
     topology: ("Kind", "Role", "State"),
     programs: ("Program", "AsgiApp", "WsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
+    reach_run: ("ReachInput",),
+    reach_report: ("Verdict",),
 }
-# Methods that only Podwire itself calls, although their names have no underscore.
+# Members that only Podwire itself calls, although their names have no underscore.
 INTERNAL: Final = frozenset(
     (
+        *("Connection.numbers", "Connection.addresses"),
         *("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of"),
         *("Topology.latency", "LinkFault.affects", "ProcessFault.as_link_fault"),
         "ProcessFault.with_remedy",
@@ -289,7 +295,9 @@ def _result(cls: type) -> Iterator[str]:
     fields = [
         f"    {ast.unparse(node.target)}: {ast.unparse(node.annotation)}"
         for node in ast.iter_child_nodes(definition)
-        if isinstance(node, ast.AnnAssign) and not ast.unparse(node.target).startswith("_")
+        if isinstance(node, ast.AnnAssign)
+        and not (name := ast.unparse(node.target)).startswith("_")
+        and f"{cls.__name__}.{name}" not in INTERNAL
     ]
     yield f"### {cls.__name__}"
     yield md.fenced("\n".join([f"class {cls.__name__}:", *(fields or ["    ..."])]), "python")

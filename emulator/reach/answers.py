@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.diagnosis.core.objects import endpoints_of
+from podwire.emulator.diagnosis.core.attempt import UNANSWERED
+from podwire.emulator.diagnosis.core.objects import (
+    endpoints_of,
+    external_addresses,
+    ports_of,
+    protocol_of,
+)
 from podwire.emulator.diagnosis.tracer import trace
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, parse_ip
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.reach.core.report import FlowResult
@@ -32,9 +39,17 @@ async def answer(lab: Lab, question: Question) -> FlowResult:
     try:
         verdict, cause, is_undefined = await _verdict(lab, question)
     except UsageError as error:
+        # The name may exist outside the cluster, or be a replica that was not started.
+        host = re.fullmatch(r"([a-z][\w-]*(?:\.[\w-]+)+\.?):\d+", question.target)
+        if host and str(error).startswith("TO:"):
+            return FlowResult(*question[:5], "unknown", _unresolved(host[1]))
         text = str(error).replace("FROM:", "from:", 1).replace("TO:", "to:", 1)
         raise UsageError(f"{question.origin}: {text}" if question.origin else text) from None
     return FlowResult(*question[:5], verdict, cause, is_undefined)
+
+
+def _unresolved(name: str) -> str:
+    return f"{name} is no Service or pod that runs here; for an outside host, write its address"
 
 
 async def _verdict(lab: Lab, question: Question) -> tuple[Verdict, str, bool]:
@@ -45,6 +60,8 @@ async def _verdict(lab: Lab, question: Question) -> tuple[Verdict, str, bool]:
     clients = [_client_of(each) for each in ends[:MAX_CLIENTS]] or [_other_client(lab, question)]
     results = []
     for namespace, client, address in clients:
+        if address:
+            targets = _from_outside(lab, question) or targets
         status = _with_outside_address(lab.status, address) if address else lab.status
         for target in targets:
             traced = await trace(
@@ -89,7 +106,7 @@ def _targets(lab: Lab, question: Question) -> list[str]:
     """Return the target for trace; the names of a report become Services' names or addresses."""
     host, colon, port = question.target.rpartition("://")[2].partition("/")[0].partition(":")
     address = address_or_none(host)
-    if address is not None and ip_version(address) == 4 and not lab.is_mistaken(address):
+    if address is not None and ip_version(address) == 4 and not lab.own_ranges.has(address):
         lab.add_outside(address)
     name, colon, port = question.target.partition(":")
     if not colon:
@@ -102,6 +119,21 @@ def _targets(lab: Lab, question: Question) -> list[str]:
         if found := [f"{format_ip(e.places[0].address)}:{port}" for e in ends][:MAX_CLIENTS]:
             return found
     return [question.target]
+
+
+def _from_outside(lab: Lab, question: Question) -> list[str]:
+    """Return where a Service that is the target is exposed: its own addresses, or the nodes."""
+    host, _, number = question.target.partition(":")
+    *scope, name = host.replace("service/", "").split("/")
+    name, *rest = name.split(".")
+    service = lab.evidence.get("Service", name, (*scope, *rest, question.namespace)[0])
+    for port in ports_of(service or {}):
+        if service and (str(port["port"]), protocol_of(port)) == (number, question.protocol):
+            if addresses := external_addresses(service):
+                return [f"{each}:{number}" for each in addresses]
+            nodes = [*lab.nodes.values()][:MAX_CLIENTS] if port.get("nodePort") else []
+            return [f"{each}:{port['nodePort']}" for each in nodes]
+    return []
 
 
 def _with_outside_address(status: ClusterStatus, address: str) -> ClusterStatus:
@@ -123,6 +155,10 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
         return "unknown", f"{_UNENFORCED} {unknown.name or 'cluster DNS'}", False
     if is_by_dns and lab.is_dns_unknown:
         return "unknown", f"{_UNENFORCED} cluster DNS", False
+    alias = dig(service, "spec", "externalName")
+    is_missing = attempt.lookup is not None and attempt.lookup.error not in ("", *UNANSWERED)
+    if is_missing and (alias or not attempt.destination.kind):
+        return "unknown", _unresolved(alias or attempt.destination.host), False
     passed = [_has_passed(lab, traced, each) for each in connects]
     is_resolved = not (attempt.lookup and attempt.lookup.error)
     is_undefined = lab.has_policies and _is_undefined(lab, traced, sources, targets)

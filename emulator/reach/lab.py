@@ -97,8 +97,10 @@ class Lab:
         servers = (pod for each in dns for pod in selected_pods(each, evidence))
         self.is_dns_unknown = any(map(self.is_unknown, servers))
         own = (*self.world.pod_ranges, Prefix.parse(evidence.service_cidr))
-        # Those of pods and Services.
+        nodes = Prefix.parse(self.world.cluster["nodeNetwork"]["cidr"].partition(",")[0])
+        # Those of pods and Services.  Where they share a range with machines, so may other hosts.
         self.ranges = union(prefix(*each) for each in own)
+        self.own_ranges = self.ranges - prefix(*nodes)
         self._connect_outside()
 
     @classmethod
@@ -165,12 +167,6 @@ class Lab:
         for address in sorted(endpoints):
             self.add_outside(address)
 
-    def is_mistaken(self, address: int) -> bool:
-        """Return whether only a pod or a Service can have an address."""
-        # Where pods and machines share a range, so may other hosts.
-        nodes = Prefix.parse(self.world.cluster["nodeNetwork"]["cidr"].partition(",")[0])
-        return self.ranges.has(address) and address not in nodes
-
     def add_outside(self, address: int) -> bool:
         """Give an address to the outside, if possible; return whether the outside has it."""
         if not self.used.has(address) and not RESERVED.has(address):
@@ -220,5 +216,6 @@ class Lab:
         """Replace the names in a cause that the input does not have."""
         is_outside = parse_ip(source) in self.outside.addresses if source else False
         cause = cause.replace(f"{MACHINE} ({source})", MACHINE)
+        cause = cause.replace(f"{MACHINE} has the address", "the outside host has the address")
         names = self._names | {MACHINE: source if is_outside else "the outside"}
         return _NAME.sub(lambda each: names.get(each[0], each[0]), cause).removesuffix(".")

@@ -42,11 +42,11 @@ async def failed_lookups(lab: Lab) -> dict[End, str]:
 
 
 def uses_cluster_dns(end: End) -> bool:
-    """Return whether a pod's authors can have expected the names of Services to resolve."""
-    assert end.pod is not None
+    """Return whether a pod asks cluster DNS, and not the name server of its node or its own."""
     policy = dig(end.pod, "spec", "dnsPolicy")
-    is_node_daemon = end.is_host and namespace_of(end.pod) == "kube-system"
-    return policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not is_node_daemon)
+    return bool(
+        policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not end.is_host)
+    )
 
 
 async def _cause(lab: Lab, end: End, outcome: LookupOutcome | None) -> str:

@@ -63,6 +63,7 @@ class Reachability:
         An end is one of ``names``, or an outside IPv4 address.  Raises ``UsageError`` for anything
         else, so that a misspelled name cannot pass as blocked.
         """
+        protocol = protocol.lower()
         if protocol not in PROTOCOLS or not 0 < port < 65536:
             raise UsageError(f"expected a port of tcp, udp or sctp, got {port!r} of {protocol!r}")
         if one_port(protocol, port) & SCTP_PORTS:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.core.report import Connection
     from podwire.emulator.reach.lab import Progress
 
-Source = str | os.PathLike[str] | Mapping[str, Any]
+ReachInput = str | os.PathLike[str] | Mapping[str, Any]
 # The closed connections that get a cause; each takes a few milliseconds.
 MAX_EXPLAINED: Final = 1000
 _UNEXPLAINED: Final = "not explained, because so many are closed; ask with --from and --to"
@@ -52,8 +52,8 @@ _UNEXPLAINED: Final = "not explained, because so many are closed; ask with --fro
 class Request:
     """The arguments of one run; without ``surveys``, only the ``questions`` are answered."""
 
-    inputs: Sequence[Source]
-    base: Sequence[Source] = ()
+    inputs: Sequence[ReachInput]
+    base: Sequence[ReachInput] = ()
     without: Sequence[str] = ()
     questions: Sequence[Question] = ()
     namespace: str = "default"
@@ -62,8 +62,8 @@ class Request:
 
 
 def reach(
-    *inputs: Source,
-    base: Source | Sequence[Source] = (),
+    *inputs: ReachInput,
+    base: ReachInput | Sequence[ReachInput] = (),
     without: str | Sequence[str] = (),
     expect: str | os.PathLike[str] | Sequence[Mapping[str, str]] | None = None,
     namespace: str = "default",
@@ -199,7 +199,7 @@ async def _observe(
                 replace(e, is_new=(e.subject, e.summary) not in known) for e in findings
             ),
             names=tuple(sorted(table.names)),
-            _outside=union(table.regions),
+            _outside=union(table.regions) - lab.own_ranges,
         )
         if before is not None:
             opened, closed = table.changes_since(old_table)

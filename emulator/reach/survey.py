@@ -171,7 +171,7 @@ class Survey:
     async def why_failed(self, flows: Sequence[Flow], frontend: Frontend | None) -> str:
         """Explain the first of some flows that fails; return "" if none does."""
         evidence = self.lab.evidence
-        if frontend and (found := why_no_endpoints(frontend.service, evidence, None)):
+        if frontend and (found := why_no_endpoints(frontend.service, evidence, frontend.port)):
             return self.lab.reworded(found.cause)
         for paths in (await self.lab.walk(flows, lambda _: None)).values():
             for path in paths:

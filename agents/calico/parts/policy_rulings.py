@@ -187,7 +187,8 @@ def _address_misses(
     remedy = f"Make a rule select {end.name}"
     if entity.selector is not None and not any(map(entity.selector.matches, labels)):
         terms = " and ".join(f'{key} "{written[key]}"' for key in _SELECTORS if written.get(key))
-        yield Miss(2, f"{word} {terms}", found, remedy)
+        also = "" if end.pod else ", nor in such a network set"
+        yield Miss(2, f"{word} {terms}", found + also, remedy)
     if entity.not_selector is not None and any(map(entity.not_selector.matches, labels)):
         yield Miss(1, f'{word} notSelector "{written["notSelector"]}"', found, remedy)
 

@@ -8,7 +8,6 @@ from typing import Final, Literal
 from podwire.emulator.reach.core.ranges import NONE, Ranges, port_number, port_spans, ports_text
 
 Verdict = Literal["open", "by-address", "partial", "blocked", "unknown"]
-ProblemKind = Literal["dns", "service", "webhook", "api-server", "no-pod", "policy"]
 OUTSIDE: Final = "outside"
 
 
@@ -55,7 +54,7 @@ class ReachFinding:
     """
 
     subject: str
-    kind: ProblemKind
+    kind: Literal["dns", "service", "webhook", "api-server", "no-pod", "policy"]
     summary: str
     cause: str
     depends_on_plugin: bool = False

@@ -23,6 +23,7 @@ class Frontend(NamedTuple):
     """One port of a Service at its ClusterIP, at its pods if it is headless, or at all nodes."""
 
     service: Object
+    port: Object
     number: int
     addresses: tuple[str, ...]
     is_node_port: bool
@@ -91,9 +92,13 @@ def frontends(
         if is_headless(service) and backends:
             for number in sorted({number for _, number in backends}):
                 chosen = {key: ip for key, ip in backends.items() if key[1] == number}
-                yield Frontend(service, number, (*chosen.values(),), False, (*chosen,))
+                yield Frontend(service, port, number, (*chosen.values(),), False, (*chosen,))
             continue
         addresses = () if is_headless(service) else (service["spec"]["clusterIP"],)
-        yield Frontend(service, port_number(protocol, port["port"]), addresses, False, (*backends,))
+        yield Frontend(
+            service, port, port_number(protocol, port["port"]), addresses, False, (*backends,)
+        )
         if node_port := port.get("nodePort"):
-            yield Frontend(service, port_number(protocol, node_port), (*nodes,), True, (*backends,))
+            yield Frontend(
+                service, port, port_number(protocol, node_port), (*nodes,), True, (*backends,)
+            )

@@ -43,12 +43,13 @@ def sections(report: Reachability) -> Iterator[Section]:
     """Yield the sections that have entries; a diff or expectations replace the open connections."""
     lists_all = not (report.is_diff or report.flows)
     known = (each for each in report.connections if each.verdict != "unknown") if lists_all else ()
+    unknown = report.unknown if lists_all or report.is_diff else ()
     findings = [each for each in report.findings if each.is_new]
     for each in (
         Section("Open connections", [_connection("", each) for each in known]),
         Section("Opened", [_connection("+", each) for each in report.opened]),
         Section("Closed", [_connection("-", each) for each in report.closed]),
-        Section("Unknown", [_connection("?", each) for each in report.unknown]),
+        Section("Unknown", [_connection("?", each) for each in unknown]),
         Section("Flows", [*map(_flow, report.flows)]),
         Section("New findings" if report.is_diff else "Findings", [*map(_finding, findings)]),
         Section("Notes", [Line("", note) for note in report.notes]),

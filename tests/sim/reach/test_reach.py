@@ -156,6 +156,26 @@ def test_a_name_that_matches_nothing_cannot_pass_as_blocked() -> None:
         podwire.reach(deployment("web"), expect=[flow("deployment/web", "bd:5432", "blocked")])
 
 
+def test_names_that_lead_out_of_the_cluster_are_unknown_and_load_balancers_are_entered() -> None:
+    alias = obj(
+        "v1", "Service", "pay", "shop", spec={"type": "ExternalName", "externalName": "pay.example"}
+    )
+    flows = [
+        flow("deployment/web", "pay:443", "blocked"),
+        flow("deployment/web", "api.pay.example:443", "blocked"),
+        flow("203.0.113.5", "api:80", "blocked"),
+    ]
+    exposed = service("api", 80, 8080, type="LoadBalancer")
+    misspelled = service("web", 80, "htp")
+
+    report = podwire.reach(
+        deployment("web"), deployment("api"), alias, exposed, misspelled, expect=flows
+    )
+
+    assert [each.verdict for each in report.flows] == ["unknown", "unknown", "open"]
+    assert ["htp" in each.cause for each in report.findings] == [True]
+
+
 def test_a_policy_that_is_not_enforced_makes_only_its_pods_unknown() -> None:
     spec = {"endpointSelector": {"matchLabels": {"app": "db"}}, "ingress": [{}]}
     foreign = obj("cilium.io/v2", "CiliumNetworkPolicy", "db", "shop", spec=spec)
