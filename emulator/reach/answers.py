@@ -56,7 +56,7 @@ async def _verdict(lab: Lab, question: Question) -> tuple[Verdict, str, bool]:
     source, targets = _in_full(question.source, question.namespace), _targets(lab, question)
     ends = [each for each in lab.ends if each.name == source]
     if source in lab.workloads and not ends:
-        return "unknown", lab.why_absent(source), False
+        return "blocked" if lab.outage.nodes else "unknown", lab.why_absent(source), False
     clients = [_client_of(each) for each in ends[:MAX_CLIENTS]] or [_other_client(lab, question)]
     results = []
     for namespace, client, address in clients:
@@ -128,8 +128,9 @@ def _from_outside(lab: Lab, question: Question) -> list[str]:
     name, *rest = name.split(".")
     service = lab.evidence.get("Service", name, (*scope, *rest, question.namespace)[0])
     for port in ports_of(service or {}):
-        if service and (str(port["port"]), protocol_of(port)) == (number, question.protocol):
-            if addresses := external_addresses(service):
+        numbers = str(port["port"]), str(port.get("nodePort"))
+        if service and number in numbers and protocol_of(port) == question.protocol:
+            if number == numbers[0] and (addresses := external_addresses(service)):
                 return [f"{each}:{number}" for each in addresses]
             nodes = [*lab.nodes.values()][:MAX_CLIENTS] if port.get("nodePort") else []
             return [f"{each}:{port['nodePort']}" for each in nodes]
@@ -147,7 +148,7 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
     addresses = {each.receiver[0] for each in connects}
     if service and attempt.destination.kind == "Service":
         addresses |= {each.ip for each in endpoints_of(service, None, lab.evidence)}
-    has_host_pods = attempt.destination.kind not in ("", "Node") and not _is_api(traced)
+    has_host_pods = attempt.destination.kind not in ("", "Node") and not _is_api(lab, traced)
     targets = _ends_at(lab, addresses, with_hosts=has_host_pods)
     sources = _ends_at(lab, {attempt.client.ip}, with_hosts=bool(attempt.client.pod))
     is_by_dns = attempt.lookup is not None and attempt.lookup.source == "dns"
@@ -155,6 +156,8 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
         return "unknown", f"{_UNENFORCED} {unknown.name or 'cluster DNS'}", False
     if is_by_dns and lab.is_dns_unknown:
         return "unknown", f"{_UNENFORCED} cluster DNS", False
+    if lab.why_api_is_down and _is_api(lab, traced):
+        return "blocked", lab.why_api_is_down, False
     alias = dig(service, "spec", "externalName")
     is_missing = attempt.lookup is not None and attempt.lookup.error not in ("", *UNANSWERED)
     if is_missing and (alias or not attempt.destination.kind):
@@ -168,9 +171,10 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
     return "partial" if is_resolved and any(passed) else "blocked", cause, is_undefined
 
 
-def _is_api(traced: Traced) -> bool:
-    target = traced.attempt.destination
-    return (target.kind, target.namespace, target.name) == ("Service", "default", "kubernetes")
+def _is_api(lab: Lab, traced: Traced) -> bool:
+    server = lab.world.cluster["controlPlane"]
+    connects = traced.attempt.made_for("connect")
+    return any(each.receiver == (server["ip"], server["port"]) for each in connects)
 
 
 def _ends_at(lab: Lab, addresses: set[str], *, with_hosts: bool) -> list[End]:

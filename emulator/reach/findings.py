@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
@@ -12,7 +12,7 @@ from podwire.emulator.reach.core.ends import End, Place
 from podwire.emulator.reach.core.needs import bound_accounts, callbacks
 from podwire.emulator.reach.core.ranges import SCTP_PORTS, Ranges, port_number, ports_text
 from podwire.emulator.reach.core.report import ReachFinding
-from podwire.emulator.reach.core.services import service_name
+from podwire.emulator.reach.core.services import API_SERVER, service_name
 from podwire.emulator.reach.core.table import BLOCKED
 from podwire.emulator.reach.lookups import uses_cluster_dns
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.reach.core.services import Frontend
     from podwire.emulator.reach.survey import Survey
-
-API_SERVER: Final = service_name("default", "kubernetes")
 
 
 async def findings_of(survey: Survey) -> list[ReachFinding]:
@@ -39,6 +37,9 @@ def _without_pods(survey: Survey) -> Iterator[ReachFinding]:
         summary = f"{name} has no running pod, so its connections were not probed"
         cause = survey.lab.why_absent(name).removeprefix(f"{name} has no running pod: ")
         yield ReachFinding(name, "no-pod", summary, cause)
+    for name, cause in survey.lab.stuck.items():
+        if name in survey.groups and "/daemonset/" not in name:
+            yield ReachFinding(name, "some-pods", f"not all pods of {name} can run", cause)
 
 
 def _ambiguous_policies(survey: Survey) -> Iterator[ReachFinding]:

@@ -7,7 +7,8 @@ import re
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.emulator.diagnosis.core import symptoms
 from podwire.emulator.diagnosis.core.attempt import Failure
@@ -22,16 +23,17 @@ from podwire.emulator.diagnosis.core.objects import (
 from podwire.emulator.diagnosis.core.outcomes import attempt_of
 from podwire.emulator.diagnosis.core.policies.drops import end_at, policies_of
 from podwire.emulator.diagnosis.core.services.addresses import services_at
-from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.walked_paths import Path
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.diagnosis.walker import MAX_FLOWS, Walker
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.reach.core.conditions import Firewall, whole_blocks
 from podwire.emulator.reach.core.ends import RESERVED, End, Place, merged, workload_of
 from podwire.emulator.reach.core.ranges import prefix, union
 from podwire.emulator.reach.outside import MACHINE, Outside
+from podwire.emulator.reach.world.install import why_not_ready
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -39,9 +41,11 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.diagnosis.core.attempt import Flow, Lookup
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.reach.core.conditions import Direction, Side
     from podwire.emulator.reach.inputs.model import Inputs
+    from podwire.emulator.reach.outage import Outage
     from podwire.emulator.reach.world.plan import World
 
 Progress = Callable[[str], None]
@@ -50,10 +54,11 @@ _NAME: Final = re.compile(r"(?<![\w/=.-])([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*[a-z0-
 
 
 class Scenario(NamedTuple):
-    """The user's objects, and the cluster that was planned for them."""
+    """The user's objects, the cluster that was planned for them, and the nodes that will fail."""
 
     inputs: Inputs
     world: World
+    outage: Outage
 
 
 class Lab:
@@ -68,13 +73,18 @@ class Lab:
         outside: Outside | None,
     ) -> None:
         self.cluster, self.api, self.scenario, self.evidence = cluster, api, scenario, evidence
-        self.inputs, self.world = scenario
+        self.inputs, self.world, self.outage = scenario
         self.status = cluster.status()
         hosts = {each.name: each for each in cluster.nodes if each.name in evidence.nodes}
         client = hosts.pop(MACHINE)
         self._kernels = {name: each.node.kernel for name, each in hosts.items()}
         # The addresses of the nodes that work.
         self.nodes = {name: each.address for name, each in hosts.items()}
+        is_down = self.outage.stops_api and self.world.api_node not in self.nodes
+        self.why_api_is_down = f"the API server's node {self.world.api_node} is down" * is_down
+        # To a walker, a machine without a name drops every frame.
+        named = [e if e["name"] in hosts else {**e, "name": ""} for e in self.status["nodes"]]
+        self._walked = cast("ClusterStatus", {**self.status, "nodes": named})
         self.outside = outside or Outside(
             client.node.kernel, parse_ip(client.address), self._kernels.values()
         )
@@ -92,6 +102,9 @@ class Lab:
             for name in (name_of(pod), label(pod))
         }
         self.workloads = {*map(workload_of, evidence.all("Pod"))} - {""}
+        templates = (dig(each, "spec", "template") or each for each in self.world.objects)
+        # Whether the input chooses a node for any pod; otherwise the scheduler has placed all.
+        self.has_placement = any(dig(each, "spec", "nodeName") for each in templates)
         self.has_policies = any(e.object["kind"].endswith("Policy") for e in self.inputs.documents)
         dns = services_at(self.world.cluster["kubelet"].get("clusterDNS", ""), evidence)
         servers = (pod for each in dns for pod in selected_pods(each, evidence))
@@ -118,7 +131,7 @@ class Lab:
     def _node_of(self, pod: Object) -> str:
         """Return the machine of a pod that runs, or ""."""
         node = machine_of(pod["spec"].get("nodeName") or "", self.evidence)
-        is_running = dig(pod, "status", "podIP") and not dig(pod, "metadata", "deletionTimestamp")
+        is_running = dig(pod, "status", "podIP") and not is_deleting(pod)
         return node if is_running and node in self.nodes else ""
 
     def is_unknown(self, pod: Object) -> bool:
@@ -178,7 +191,7 @@ class Lab:
         found: dict[Flow, list[Path]] = {each: [] for each in flows}
         distinct = [*found]
         async with contextlib.AsyncExitStack() as stack:
-            walker = Walker(self.status, self.cluster.control, stack)
+            walker = Walker(self._walked, self.cluster.control, stack)
             for at in range(0, len(distinct), MAX_FLOWS):
                 progress(f"{at:,} of {len(distinct):,} probes")
                 for path in await walker.paths_of(distinct[at : at + MAX_FLOWS]):
@@ -188,7 +201,7 @@ class Lab:
     async def cause(self, failed: Path, lookup: Lookup | None = None) -> str:
         """Explain a failed path, which can be the query of a ``lookup``."""
         async with contextlib.AsyncExitStack() as stack:
-            walker = Walker(self.status, self.cluster.control, stack)
+            walker = Walker(self._walked, self.cluster.control, stack)
             [path] = await walker.follow([Path(failed.flow, dict(failed.options))], records=True)
         exchange = path.exchange(walker.routers)
         attempt = attempt_of(Failure(path.flow, (exchange,), 1.0), exchange, self.evidence)
@@ -201,16 +214,22 @@ class Lab:
 
     def why_absent(self, name: str) -> str:
         """Explain why a workload has no running pod, or that it or a Service does not exist."""
-        pods = [each for each in self.evidence.all("Pod") if workload_of(each) == name]
-        if not pods:
+        if name not in self.workloads:
             return f"{name} does not exist"
-        # A replacement that cannot start says more than the pod that it replaces.
-        pod = min(pods, key=lambda each: bool(each["spec"].get("nodeName")))
-        node = pod["spec"].get("nodeName")
-        if node and machine_of(node, self.evidence) not in self.nodes:
-            return f"{name} has no running pod: nothing replaces its pod on {node}"
-        found = why_not_ready(pod, self.evidence)
-        return f"{name} has no running pod" + (f": {self.reworded(found.cause)}" if found else "")
+        return f"{name} has no running pod: {self.stuck.get(name, 'its pods are being deleted')}"
+
+    @cached_property
+    def stuck(self) -> dict[str, str]:
+        """Why a pod of a workload does not run, unless another one has replaced it."""
+        found: dict[str, str] = {}
+        for pod in (each for each in self.evidence.all("Pod") if not self._node_of(each)):
+            name, node = workload_of(pod), pod["spec"].get("nodeName")
+            is_replaced = is_deleting(pod) and not re.search("/(pod|statefulset)/", name)
+            if not node or node in self.nodes:
+                found[name] = why_not_ready(pod).partition(" preemption:")[0].removesuffix(".")
+            elif not is_replaced:
+                found.setdefault(name, f"nothing replaces its pod on {node}")
+        return found
 
     def reworded(self, cause: str, source: str = "") -> str:
         """Replace the names in a cause that the input does not have."""

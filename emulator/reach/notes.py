@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import abridged
-from podwire.emulator.kube.client.meta import key_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,12 +23,6 @@ def notes_of(inputs: Inputs, world: World) -> Iterator[str]:
         yield f"{each.kind} {name} is not enforced: {each.reason.removesuffix('.')}."
     yield from inputs.warnings
     yield from world.assumptions
-    for service in () if inputs.of_kind("Pod") else inputs.of_kind("Service", ""):
-        if service["spec"].get("internalTrafficPolicy") == "Local":
-            yield (
-                f"Service {key_of(service)} has internalTrafficPolicy Local, so its results hold "
-                "only for the nodes that the scheduler chose here."
-            )
     if inputs.skipped_files:
         yield f"Skipped files that are not manifests: {abridged(inputs.skipped_files, MAX_FILES)}."
     if kinds := sorted(inputs.skipped_kinds.items()):

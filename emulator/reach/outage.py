@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+import json
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.text.phrases import listed
-from podwire.emulator.diagnosis.core.objects import machine_of
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.reach.world.install import settle
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.cluster.spec.node_spec import NodeSpec
+    from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.reach.lab import Lab
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.reach.world.plan import World
 
-_LABELS: Final = {"zone": "topology.kubernetes.io/zone"}
+ZONE: Final = "topology.kubernetes.io/zone"
+_ROLES: Final = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 _UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 # Virtual time.  A pod that tolerates an unreachable node for longer counts as never evicted.
 MAX_TOLERATION_S: Final = 900
@@ -27,42 +34,57 @@ POLL_S: Final = 10.0
 MAX_LISTED: Final = 8
 
 
-def check_outages(outages: Sequence[str]) -> None:
-    """Raise UsageError unless each is ``zone=NAME`` or ``node=NAME``."""
-    for each in outages:
-        kind, _, name = each.partition("=")
-        if kind not in ("zone", "node") or not name:
-            raise UsageError(f"--without: expected zone=NAME or node=NAME, got {each!r}")
+class Outage(NamedTuple):
+    """The nodes that fail, and whether the cluster then has no control plane."""
+
+    nodes: frozenset[str] = frozenset()
+    stops_api: bool = False
+    notes: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, selections: Sequence[str], world: World) -> Outage:
+        """Return the outage of each ``zone=NAME`` and ``node=NAME``; raises UsageError."""
+        every = [e for e in load_spec(json.dumps(world.cluster)).nodes if not e.is_client]
+        nodes = frozenset(name for each in selections for name in _selected(each, every, world))
+        if not (left := [each for each in every if each.name not in nodes]):
+            raise UsageError("--without: no node would be left")
+        if world.api_node not in nodes:
+            return cls(nodes)
+        if any(each.labels.keys() & _ROLES for each in left):
+            return cls(nodes, False, ("The other control plane nodes are assumed to take over.",))
+        return cls(nodes, True, ("No control plane is left, so no pod or endpoint is replaced.",))
+
+    def prepared(self, world: World) -> World:
+        """Return the world in which the cluster reacts to this outage as the real one would."""
+        timings = {"timings": {"notReadyAfter": "24h"}} if self.stops_api else {}
+        return replace(world, cluster=world.cluster | timings)
+
+    async def cause(self, cluster: VirtualCluster, api: RestClient) -> None:
+        """Return when the nodes are down, and their pods are evicted and replaced."""
+        injector = cluster.injector(api)
+        for node in sorted(self.nodes):
+            await injector.add(await injector.plan(KINDS["poweroff"], node))
+        for _ in range(int(EVICTION_WITHIN_S / POLL_S)):
+            pods = (await api.list(PODS)).items
+            lost = (each for each in pods if each["spec"].get("nodeName") in self.nodes)
+            if self.stops_api or all(map(_has_reacted, lost)):
+                await settle(api)
+                return
+            await asyncio.sleep(POLL_S)
+        raise PodwireError(f"the pods were not evicted within {EVICTION_WITHIN_S / 60:g} minutes")
 
 
-def _nodes_of(outage: str, lab: Lab) -> list[str]:
-    kind, _, name = outage.partition("=")
-    name = lab.world.node_names.get(name, name) if kind == "node" else name
-    values = {
-        name_of(e): dig(e, "metadata", "labels", _LABELS[kind]) if kind in _LABELS else name_of(e)
-        for e in lab.evidence.all("Node")
-    }
+def _selected(selection: str, nodes: Sequence[NodeSpec], world: World) -> list[str]:
+    kind, _, name = selection.partition("=")
+    if kind not in ("zone", "node") or not name:
+        raise UsageError(f"--without: expected zone=NAME or node=NAME, got {selection!r}")
+    name = world.node_names.get(name, name) if kind == "node" else name
+    values = {e.name: e.labels.get(ZONE, e.zone) if kind == "zone" else e.name for e in nodes}
     if found := [node for node, value in values.items() if value == name]:
         return found
     known = listed(sorted(filter(None, values.values())), MAX_LISTED)
-    hint = f"the {kind}s are {known}" if known else f"no Node has the label {_LABELS[kind]}"
-    raise UsageError(f"--without {outage}: there is no such {kind}; {hint}")
-
-
-async def power_off(lab: Lab, outages: Sequence[str]) -> None:
-    """Return when the nodes are down and their pods are evicted."""
-    nodes = {node for each in outages for node in _nodes_of(each, lab)}
-    if len(nodes) == len(lab.nodes):
-        raise UsageError("--without: no node would be left")
-    injector = lab.cluster.injector(lab.api)
-    for node in sorted(nodes):
-        await injector.add(await injector.plan(KINDS["poweroff"], machine_of(node, lab.evidence)))
-    for _ in range(int(EVICTION_WITHIN_S / POLL_S)):
-        await asyncio.sleep(POLL_S)
-        pods = [e for e in (await lab.api.list(PODS)).items if e["spec"].get("nodeName") in nodes]
-        if all(map(_has_reacted, pods)):
-            return
-    raise PodwireError(f"the pods were not evicted within {EVICTION_WITHIN_S / 60:g} minutes")
+    hint = f"the {kind}s are {known}" if known else f"no Node has the label {ZONE}"
+    raise UsageError(f"--without {selection}: there is no such {kind}; {hint}")
 
 
 def _has_reacted(pod: Object) -> bool:

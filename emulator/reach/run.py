@@ -28,10 +28,10 @@ from podwire.emulator.reach.findings import findings_of
 from podwire.emulator.reach.inputs.reader import read
 from podwire.emulator.reach.lab import Lab, Scenario
 from podwire.emulator.reach.notes import notes_of
-from podwire.emulator.reach.outage import check_outages, power_off
+from podwire.emulator.reach.outage import Outage
 from podwire.emulator.reach.result import Reachability
 from podwire.emulator.reach.survey import Survey
-from podwire.emulator.reach.world.install import install, settle
+from podwire.emulator.reach.world.install import install
 from podwire.emulator.reach.world.plan import plan
 
 if TYPE_CHECKING:
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.sim.world import World
     from podwire.emulator.reach.core.flows import Question
     from podwire.emulator.reach.core.report import Connection
+    from podwire.emulator.reach.inputs.model import Inputs
     from podwire.emulator.reach.lab import Progress
 
 ReachInput = str | os.PathLike[str] | Mapping[str, Any]
@@ -137,11 +138,10 @@ def run(request: Request, progress: Progress) -> Reachability:
         raise UsageError("--base and --without each give a diff; use one at a time")
     if [*request.inputs, *request.base].count(STDIN) > 1:
         raise UsageError("standard input can be read only once")
-    check_outages(request.without)
     progress("reading the input")
     settings = _settings(request.cluster_file)
     states = [read(e, namespace=request.namespace) for e in (request.base, request.inputs) if e]
-    scenarios = [Scenario(each, plan(each, settings)) for each in states]
+    scenarios = [_scenario(each, settings, request.without) for each in states]
 
     async def main(simulated: World) -> Reachability:
         simulated.trace.is_kept = False
@@ -153,13 +153,18 @@ def run(request: Request, progress: Progress) -> Reachability:
             if request.without:
                 before = await _observe(lab, request, progress, is_base=True)
                 progress("waiting for evictions")
-                await power_off(lab, request.without)
-                await settle(lab.api)
+                await lab.outage.cause(lab.cluster, lab.api)
                 lab = await Lab.of(lab.cluster, lab.api, lab.scenario, lab)
             return (await _observe(lab, request, progress, before))[0]
 
-    notes = dict.fromkeys(note for each in scenarios[::-1] for note in notes_of(*each))
-    return replace(simulate(main), notes=(*notes,))
+    notes = dict.fromkeys(note for each in scenarios[::-1] for note in notes_of(*each[:2]))
+    return replace(simulate(main), notes=(*scenarios[-1].outage.notes, *notes))
+
+
+def _scenario(inputs: Inputs, settings: Mapping[str, Any], without: Sequence[str]) -> Scenario:
+    world = plan(inputs, settings)
+    outage = Outage.of(without, world) if without else Outage()
+    return Scenario(inputs, outage.prepared(world), outage)
 
 
 @contextlib.asynccontextmanager
@@ -203,6 +208,9 @@ async def _observe(
         )
         if before is not None:
             opened, closed = table.changes_since(old_table)
+            if request.without:
+                # That the pods which are left treat a client alike opens nothing.
+                opened = [each for each in opened if each.pair not in old_table.pairs]
             found = replace(
                 found,
                 is_diff=True,

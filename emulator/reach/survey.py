@@ -12,7 +12,7 @@ from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.reach.core.ends import End, Place, regions, routes
 from podwire.emulator.reach.core.matrix import Matrix
 from podwire.emulator.reach.core.ranges import ALL_PORTS, NONE, SCTP_PORTS, Ranges
-from podwire.emulator.reach.core.services import flow, frontends
+from podwire.emulator.reach.core.services import API_SERVER, flow, frontends
 from podwire.emulator.reach.core.table import BLOCKED, Access, Table
 from podwire.emulator.reach.lookups import failed_lookups
 from podwire.emulator.reach.outside import MACHINE
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 class Survey:
     """The probes of one state of the cluster; ``run`` sends them."""
 
-    def __init__(self, lab: Lab, progress: Progress, other_regions: Iterable[Ranges] = ()) -> None:
+    def __init__(self, lab: Lab, progress: Progress, other_regions: Sequence[Ranges] = ()) -> None:
         """The regions of the outside will refine ``other_regions``."""
         self.lab, self._progress = lab, progress
         self.table = Table(regions=regions(lab.ends, lab.used, other_regions))
@@ -131,7 +131,12 @@ class Survey:
         if is_unknown or port & SCTP_PORTS or any(each.is_unknown for each in paths):
             return Access(unknown=port) if frontend.backends else BLOCKED
         works = [is_served(each) for each in paths]
-        if not any(works):
+        if self._is_left_to_chance(frontend):
+            passages = (
+                (p, n) for e, n in frontend.backends if e for p in self.matrix.between(source, e)
+            )
+            works = [False, *(each.open.has(number) for each, number in passages)]
+        if not any(works) or (frontend.name == API_SERVER and self.lab.why_api_is_down):
             return BLOCKED
         for_all = port if all(works) else NONE
         is_undefined = frontend.is_node_port and self.lab.has_policies
@@ -145,6 +150,16 @@ class Survey:
         unknown = for_all if self.lab.is_dns_unknown and source.pod else NONE
         by_name = NONE if source in self.without_dns else for_all
         return Access(by_name, for_all, port, unknown, port if is_undefined else NONE)
+
+    def _is_left_to_chance(self, frontend: Frontend) -> bool:
+        """Return whether a client reaches a Service only if the scheduler puts it near a pod."""
+        if (
+            frontend.service["spec"].get("internalTrafficPolicy") != "Local"
+            or frontend.is_node_port
+        ):
+            return False
+        served = {self.lab.world.api_node, *(p.node for end in frontend.pods for p in end.places)}
+        return not self.lab.has_placement and not served.issuperset(self.lab.nodes)
 
     async def cause(self, closed: Connection) -> str:
         """Explain why a connection is not open, by one of its ports and outside regions."""
@@ -165,12 +180,16 @@ class Survey:
             flows = [each for end in sources for each in _flows(frontend, end)]
         if cause := await self.why_failed(flows, frontend):
             return cause
+        if frontend is None:
+            return "its pods have changed" if flows else f"{source} has only one running pod"
         causes = (self.without_dns[each] for each in sources if each in self.without_dns)
-        return next(causes, f"{source} has only one pod" if not flows else "its pods have changed")
+        return next(causes, f"the pods of {source} or of {target} have changed")
 
     async def why_failed(self, flows: Sequence[Flow], frontend: Frontend | None) -> str:
         """Explain the first of some flows that fails; return "" if none does."""
         evidence = self.lab.evidence
+        if frontend and frontend.name == API_SERVER and self.lab.why_api_is_down:
+            return self.lab.why_api_is_down
         if frontend and (found := why_no_endpoints(frontend.service, evidence, frontend.port)):
             return self.lab.reworded(found.cause)
         for paths in (await self.lab.walk(flows, lambda _: None)).values():

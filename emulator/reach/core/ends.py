@@ -102,10 +102,11 @@ def merged(pods: Sequence[End]) -> list[End]:
     return sorted(groups.values(), key=lambda each: (each.name, name_of(each.pod or {})))
 
 
-def regions(ends: Iterable[End], used: Ranges, others: Iterable[Ranges]) -> list[Ranges]:
-    """Split the addresses that the cluster does not use as the rules and ``others`` do."""
+def regions(ends: Iterable[End], used: Ranges, others: Sequence[Ranges]) -> list[Ranges]:
+    """Split the addresses that the cluster does not use, or else ``others``, as the rules do."""
     conditions = (c for each in ends for side in (each.ingress, each.egress) for c in side[0])
-    return partition(ALL_ADDRESSES - used - RESERVED, [*(e.peers for e in conditions), *others])
+    whole = union(others) if others else ALL_ADDRESSES - RESERVED
+    return partition(whole - used, [*(e.peers for e in conditions), *others])
 
 
 def routes(source: End, target: End) -> Iterator[tuple[Place, Place]]:

@@ -49,12 +49,11 @@ class Connection:
 class ReachFinding:
     """A fault that needs no expectation, in a ``Reachability``.
 
-    ``kind`` is ``dns``, ``service``, ``webhook``, ``api-server``, ``no-pod`` or ``policy``.
     ``is_new`` is false if the base has the same fault.
     """
 
     subject: str
-    kind: Literal["dns", "service", "webhook", "api-server", "no-pod", "policy"]
+    kind: Literal["dns", "service", "webhook", "api-server", "no-pod", "some-pods", "policy"]
     summary: str
     cause: str
     depends_on_plugin: bool = False

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.core.matrix import Matrix
 
 
+API_SERVER: Final = "default/service/kubernetes"
+
+
 class Frontend(NamedTuple):
     """One port of a Service at its ClusterIP, at its pods if it is headless, or at all nodes."""
 

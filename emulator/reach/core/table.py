@@ -107,7 +107,6 @@ class Table:
     def changes_since(self, base: Table) -> tuple[list[Row], list[Row]]:
         """Return the opened and the closed connections; ``regions`` must refine the base's."""
         inside = {e: [own for own in self.regions if own & e] for e in base.regions}
-        known = {own for each in inside.values() for own in each}
         before = {
             (source, target): access
             for (old_source, old_target), access in base.pairs.items()
@@ -118,7 +117,7 @@ class Table:
         closed: list[Row] = []
         for pair in before | self.pairs:
             old, new = before.get(pair, BLOCKED), self.pairs.get(pair, BLOCKED)
-            if old != new and all(isinstance(each, str) or each in known for each in pair):
+            if old != new:
                 new = new._replace(undefined=new.undefined | old.undefined)
                 opened += _rows(pair, new, new.lost_in(old))
                 closed += _rows(pair, new, old.lost_in(new))

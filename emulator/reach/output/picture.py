@@ -72,14 +72,15 @@ def _section(section: Section) -> Iterator[Element]:
 
 
 def _arrows(report: Reachability) -> Arrows:
-    """Group the connections by kind and ends; a Service is drawn only if something is amiss."""
+    """Group the connections by kind and ends; an open Service is not drawn."""
     kinds = {"open": "open", "unknown": "unknown"}
     rows = [("closed", each) for each in report.closed] + [("opened", e) for e in report.opened]
-    rows += ((kinds.get(each.verdict, "limited"), each) for each in report.connections)
+    opened = {*report.opened}
+    rows += ((kinds.get(e.verdict, "limited"), e) for e in report.connections if e not in opened)
     found: Arrows = defaultdict(list)
     for kind, each in rows:
         source, target = (name.partition(" ")[0] for name in (each.source, each.target))
-        if source != target and ("/service/" not in target or kind in ("closed", "limited")):
+        if source != target and ("/service/" not in target or kind not in ("open", "unknown")):
             found[kind, source, target].append(each)
     return found
 
@@ -98,7 +99,7 @@ def _scene(report: Reachability) -> Element:
     for kind, source, target in reversed(drawn):
         own = arrows[kind, source, target]
         leaving[source].append(_arrow(kind, points[source], points[target], own))
-        arriving[target] += (each.numbers for each in own if kind in ("open", "limited"))
+        arriving[target] += (each.numbers for each in own if kind not in ("closed", "unknown"))
     groups = []
     for name in names:
         turn = math.degrees(angles[name]) if is_radial else None

@@ -239,5 +239,35 @@ def test_an_outage_closes_only_what_cannot_move() -> None:
     assert report.verdict(WEB, "shop/service/api", 80) == "open"
 
 
+def test_an_outage_of_the_only_control_plane_replaces_nothing() -> None:
+    master = node("one", "10.9.0.1", "a")
+    master["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
+    flows = [flow("deployment/web", "10.96.0.1:443", "open")]
+
+    report = podwire.reach(
+        *(master, node("two", "10.9.0.2", "b"), service("api", 80)),
+        deployment("web", nodeName="two"),
+        deployment("api", 80, replicas=2),
+        without="zone=a",
+        expect=flows,
+    )
+
+    closed = {each.target: each for each in report.closed if each.source == WEB}
+    assert closed["default/service/kubernetes"].cause == "the API server's node one is down"
+    assert closed["shop/service/api"].verdict == "partial"
+    assert f"not all pods of {API} can run" in [each.summary for each in report.findings]
+    assert [each.verdict for each in report.flows] == ["blocked"]
+
+
+def test_the_scheduler_does_not_decide_who_reaches_a_local_service() -> None:
+    clients = [deployment(f"client-{each}") for each in range(3)]
+    local = service("api", 80, internalTrafficPolicy="Local")
+
+    report = podwire.reach(*clients, deployment("api", 80), local)
+
+    verdicts = [each.verdict for each in report.connections if each.target == "shop/service/api"]
+    assert verdicts == ["partial"] * 3
+
+
 async def test_it_can_be_called_from_an_async_test() -> None:
     assert podwire.reach(deployment("web"), deployment("api")).verdict(WEB, API, 1) == "open"
