@@ -40,10 +40,10 @@ def _allows(text: str, protocol: str, port: int) -> bool:
         return True
     if text.startswith("All but "):
         return not _allows(text.removeprefix("All but "), protocol, port)
-    cubes = re.findall(r"\{protocols:(all but )?([A-Z,]+?)(?:,dst_ports:([\d,-]+))?\}", text)
+    cubes = re.findall(r"\{protocols:(all but )?([A-Z, ]+?)(?:,dst_ports:([\d,-]+))?\}", text)
     assert len(cubes) == text.count("{") > 0, text
     return any(
-        (protocol.upper() in names.split(",")) != bool(is_inverted)
+        (protocol.upper() in names.split(", ")) != bool(is_inverted)
         and (not ports or _has(ports, port))
         for is_inverted, names, ports in cubes
     )
