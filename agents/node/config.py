@@ -94,8 +94,8 @@ class NodeConfig:
     era: Era = MODERN
     cluster_domain: str = "cluster.local"
     max_pods: int = 110
-    # kube-proxy recognizes pods by the pod range.
-    has_cluster_cidr: bool = True
+    # Pods have addresses of the node network, or are routed in it.
+    shares_network: bool = False
     # What kube-proxy programs.
     proxy_mode: Mode = "iptables"
     # The network daemons run only while their pods do.

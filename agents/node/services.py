@@ -288,7 +288,7 @@ class Services:
             ProxyNode(
                 config.kubernetes_name,
                 format_ip(ip),
-                cluster_cidr=cidr if config.has_cluster_cidr else None,
+                cluster_cidr=None if config.shares_network else cidr,
                 behavior=config.era.kube_proxy,
                 mode=config.proxy_mode,
             )

@@ -39,6 +39,8 @@ class Pinning:
         pools.sort(key=lambda each: not _is_general(spec_of(each)))
         self._pools = {Prefix.parse(e["spec"]["cidr"], strict=False): e for e in pools}
         self.ranges = list(self._pools)
+        # Whether the node network must have routes to pods.
+        self.is_routed = not all(spec_of(each).get("natOutgoing") for each in pools)
 
     def annotations(self, given: Mapping[str, str], address: int | None = None) -> dict[str, str]:
         """Return what selects the address of a pod, or the pools of a namespace's pods."""

@@ -92,6 +92,8 @@ class GatewayStack:
             root.route_replace(Route(pods, dev=nic.name, gateway=config.ip6))
         for own, site in ranges:
             _add_routes(root, own, site)
+        if config.shares_network and not is_routed:
+            _route_through_node(root, nic.name, config.ip, {subnet, config.site})
         device = root.device(nic.name)
         assert isinstance(device, Underlay)
         self.device = device
@@ -139,6 +141,16 @@ class GatewayStack:
             server.close()
         self._relays.cancel()
         self._driver.stop()
+
+
+def _route_through_node(root: NetNs, nic: str, node: int, ranges: set[Prefix]) -> None:
+    """Let the servers reply to pods whose addresses are not masqueraded."""
+    # Packets for the Internet are still dropped, instead of returning to the node.
+    root.sysctl["net.ipv4.ip_forward"] = 0
+    root.route_replace(Route(Prefix.single(node), dev=nic, scope="link"))
+    halves = (Prefix.of(ip, e.length + 1) for e in ranges for ip in (e.network, e.broadcast))
+    for prefix in (*sorted(halves), Prefix(0, 0)):
+        root.route_replace(Route(prefix, dev=nic, gateway=node))
 
 
 def _add_routes(root: NetNs, subnet: Prefix, site: Prefix) -> None:

@@ -234,7 +234,7 @@ def node_config(
         cluster_dns=plan.spec.kubelet.cluster_dns or plan.spec.cluster_dns,
         cluster_domain=plan.spec.kubelet.cluster_domain,
         max_pods=plan.spec.kubelet.max_pods,
-        has_cluster_cidr=not plan.spec.shares_node_network,
+        shares_network=plan.spec.shares_node_network,
         external_dns=plan.spec.external_dns,
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,

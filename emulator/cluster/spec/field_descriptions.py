@@ -77,8 +77,8 @@ DESCRIPTIONS: Final = {
         "The default gateway of the nodes: by default, the first address of `cidr`."
     ),
     "nodeNetwork.shared": (
-        "Let the pod and Service ranges overlap `cidr`, as in a VPC. kube-proxy then has no "
-        "`clusterCIDR`. Keep the machines' addresses from pods with the pod network's fields."
+        "As in a VPC: the pod and Service ranges may overlap `cidr`, the servers have routes to "
+        "pods, and kube-proxy has no `clusterCIDR`. Reserve the machines' addresses in `network`."
     ),
     "nodeNetwork.firstClient": (
         "The first address for `clients`, instead of address 10. They join a node's subnet that "

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import json
 import re
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -16,13 +15,14 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Assumed ranges are in 10.0.0.0/8, like those of most clusters, from these second octets on.
 NODES_OCTET: Final = 20
 SERVICES_OCTET: Final = 96
 PODS_OCTET: Final = 244
-# For an input that uses all of it.
-_RESERVE: Final = ("172.28.0.0/16", "172.29.0.0/16", "100.100.0.0/16", "100.101.0.0/16")
+# The first two octets of the other private ranges.
+_OTHERS: Final = ((172, 28), (172, 29), (192, 168), (100, 100), (100, 101), (198, 18))
 # Addresses that share no longer prefix than this belong to different networks.
 SITE_LENGTH: Final = 8
 # How many addresses of a subnet are examined for ones that no policy names.
@@ -72,29 +72,42 @@ def clusters(addresses: Collection[int], avoid: Sequence[Prefix] = ()) -> list[P
     return [each for half in halves for each in clusters(half, avoid)]
 
 
-@dataclass
+def _blocks(value: Any) -> Iterator[tuple[list[Prefix], list[Prefix]]]:
+    """Yield the ranges that each peer in policies includes, and those that it excludes."""
+    if isinstance(value, dict):
+        if included := [value[key] for key in ("cidr", "nets", "networks") if key in value]:
+            yield named_in(included), named_in([value.get("except"), value.get("notNets")])
+        value = list(value.values())
+    for each in value if isinstance(value, list) else ():
+        yield from _blocks(each)
+
+
 class Space:
     """The address space: what policies have ``named``, and what is ``used`` so far."""
 
-    named: Sequence[Prefix]
-    used: list[Prefix]
+    def __init__(self, policies: Sequence[Object], used: Iterable[Prefix]) -> None:
+        self.named, self.used = named_in(policies), list(used)
+        self._blocks = {(tuple(a), tuple(b)) for a, b in _blocks(list(policies))}
 
-    def assume(self, octet: int, length: int) -> Prefix:
-        """Take an unused range; if possible one that no policy tells from the rest of 10/8."""
-        ranges = (Prefix(10 << 24 | (octet + step) % 256 << 16, length) for step in range(256))
-        free = [each for each in ranges if not any(map(each.overlaps, self.used))]
-        if not free:
-            free = [
-                each
-                for each in map(Prefix.parse, _RESERVE)
-                if not any(map(each.overlaps, self.used))
-            ]
-        if not free:
-            raise UsageError(
-                "the input leaves no free address range; set the ranges in a cluster file"
+    def assume(self, octet: int, length: int, *, for_pods: bool) -> Prefix:
+        """Take an unused range, if possible one that no policy cuts through or singles out.
+
+        Blocks are meant for addresses outside the cluster, so the fewest should contain pods.
+        """
+
+        def cost(prefix: Prefix) -> tuple[int, int]:
+            if not for_pods:
+                return any(e.length > SITE_LENGTH and e.overlaps(prefix) for e in self.named), 0
+            return any(e != prefix and prefix.covers(e) for e in self.named), sum(
+                any(e.covers(prefix) for e in included) and not any(e.covers(prefix) for e in rest)
+                for included, rest in self._blocks
             )
-        specific = [each for each in self.named if each.length > SITE_LENGTH]
-        self.used.append(next((e for e in free if not any(map(e.overlaps, specific))), free[0]))
+
+        octets = (*((10, (octet + step) % 256) for step in range(256)), *_OTHERS)
+        ranges = (Prefix(first << 24 | second << 16, length) for first, second in octets)
+        if not (free := [each for each in ranges if not any(map(each.overlaps, self.used))]):
+            raise UsageError("the input leaves no address range free; set them in a cluster file")
+        self.used.append(min(free, key=cost))
         return self.used[-1]
 
     def hosts(self, subnet: Prefix, taken: Collection[int], count: int) -> Iterator[int]:

@@ -73,7 +73,7 @@ class Site:
         outside = [self.inputs.of_kind(kind) for kind in ("Service", "Endpoints", "EndpointSlice")]
         known = [each.ip for each in self.nodes if each.ip]
         taken = {*known, *self.pod_ips, *(each.network for each in named_in([outside, self.file]))}
-        space = Space(named_in(policies), [*map(Prefix.single, taken)])
+        space = Space(policies, map(Prefix.single, taken))
         ranges = self._ranges(space, pools, known, api_ip)
         subnet = ranges.subnets[0]
         free = space.hosts(subnet, taken, _OTHER_MACHINES + len(self.nodes) - len(known) + 1)
@@ -182,7 +182,7 @@ class Site:
             ("Pods", pods, addresses.PODS_OCTET, 16),
         ):
             if not given:
-                given.append(space.assume(octet, length))
+                given.append(space.assume(octet, length, for_pods=given is pods))
                 self.notes.append(f"{what} are assumed to have addresses in {given[0]}.")
         return Ranges(subnets, services[0], pods)
 

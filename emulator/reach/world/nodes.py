@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import itertools
 import zlib
 from dataclasses import dataclass, field
@@ -16,7 +17,7 @@ from podwire.emulator.cluster.spec.node_spec import MAX_NODE_NAME, node_entries
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import ip_of_version, labels_of, node_ips
-from podwire.emulator.kube.client.placement import matches_node_affinity
+from podwire.emulator.kube.client.placement import matches_node_affinity, untolerated_taint
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -32,6 +33,7 @@ PODS_PER_NODE: Final = 100
 CLIENT: Final = "client-0"
 HOSTNAME: Final = "kubernetes.io/hostname"
 REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
+PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
 ADDED_TAINT: Final = {"key": "podwire.dev/added", "effect": "NoSchedule"}
 
 
@@ -94,6 +96,23 @@ def choose_nodes(
             "the Nodes and Pods, and pass only the workloads"
         )
     return list(nodes.values())
+
+
+def prefer_nodes(workloads: Sequence[Workload], nodes: Sequence[Node]) -> None:
+    """Choose nodes by each workload's name, so that other workloads do not change its placement."""
+    for workload in (each for each in workloads if not each.pods and each.kind != "DaemonSet"):
+        spec, key = workload.templates[0]["spec"], f"{workload.namespace}/{workload.label}"
+        if spec.get("nodeName") or any(PREFERRED in e for e in spec.get("affinity", {}).values()):
+            continue
+        ranked = sorted(nodes, key=lambda e: hashlib.sha256(f"{key} {e.name}".encode()).digest())
+        usable = (
+            each.machine
+            for each in ranked
+            if each.entry.get("schedulable", True)
+            and not untolerated_taint(items(spec, "tolerations"), items(each.entry, "taints"))
+            and each.fits(spec)
+        )
+        workload.preferred = [*itertools.islice(usable, workload.replicas)]
 
 
 def _of_input(obj: Object) -> Node:

@@ -29,7 +29,7 @@ from podwire.emulator.reach.inputs.model import group_of
 from podwire.emulator.reach.world.addresses import named_in
 from podwire.emulator.reach.world.cluster_file import Site, cluster_ip
 from podwire.emulator.reach.world.dns import find_dns
-from podwire.emulator.reach.world.nodes import choose_nodes
+from podwire.emulator.reach.world.nodes import choose_nodes, prefer_nodes
 from podwire.emulator.reach.world.objects import (
     POD_SECURITY,
     identity,
@@ -127,6 +127,7 @@ def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World
     by_namespace = defaultdict(list)
     for service in services:
         by_namespace[namespace_of(service)].append(service)
+    prefer_nodes([*workloads, *added], nodes)
     names = {each.name: each.machine for each in site.nodes}
     stand_ins = StandIns(
         by_namespace,
@@ -186,6 +187,8 @@ def _with_network(
         if site.pod_ips:
             site.notes.append("Pods get new addresses, because this pod network cannot keep them.")
         return []
+    if pinning.is_routed:
+        cluster["nodeNetwork"].setdefault("shared", True)
     others = named_in([cluster[key] for key in ("controlPlane", "etcd", "nodeNetwork")])
     machines = {each.ip or 0 for each in site.nodes} | {e.network for e in others if e.size == 1}
     cluster["network"], pools = pinning.configure(
@@ -245,7 +248,8 @@ def _pod_addresses(
 ) -> dict[Identity, int]:
     """Return the addresses that pods keep; a duplicate stays with its first node or pod."""
     taken: set[int] = set()
-    pinned, lost = {}, []
+    pinned: dict[Identity, int] = {}
+    lost = []
     for node in (each for each in nodes if each.ip):
         if node.ip in taken:
             node.ip = None
@@ -299,7 +303,7 @@ def _workload_objects(
         if not (stand_ins.dns and workload is stand_ins.dns.added):
             annotations[WORKLOAD] = workload.label
         metadata = {"labels": dict(labels_of(given)), "annotations": annotations}
-        return {"metadata": metadata, "spec": stand_ins.spec(workload.namespace, given)}
+        return {"metadata": metadata, "spec": stand_ins.spec(workload, given)}
 
     def pin(workload: Workload, given: Object) -> Object:
         made = stand_in(workload, given, pinned.get(identity(given)))
@@ -307,7 +311,7 @@ def _workload_objects(
         pod["metadata"] |= made["metadata"]
         return pod
 
-    pods = defaultdict(list)
+    pods: dict[str, list[Object]] = defaultdict(list)
     for workload in workloads:
         pods[workload.namespace] += workload.pods
     jobs = {(each.namespace, each.name) for each in workloads if each.kind == "Job"}

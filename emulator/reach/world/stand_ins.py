@@ -9,13 +9,14 @@ from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, su
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.placement import untolerated_taint
 from podwire.emulator.reach.world.dns import HTTP_PORTS
-from podwire.emulator.reach.world.nodes import ADDED_TAINT, REQUIRED
+from podwire.emulator.reach.world.nodes import ADDED_TAINT, PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.world.dns import Dns
+    from podwire.emulator.reach.world.workloads import Workload
 
 IMAGE: Final = "podwire/stand-in:1"
 _KEPT: Final = (
@@ -24,8 +25,6 @@ _KEPT: Final = (
     *("hostNetwork", "serviceAccountName"),
 )
 _PORT_FIELDS: Final = ("name", "containerPort", "protocol", "hostPort", "hostIP")
-# Controllers add these labels to the pods of a template.
-_ADDED_LABELS: Final = ("/pod-name", "/pod-index", "job-name")
 # What the Pod Security Standard "restricted" demands.
 _RESTRICTED: Final = {
     "allowPrivilegeEscalation": False,
@@ -46,9 +45,9 @@ class StandIns:
     added_node: str
     is_restricted: bool
 
-    def spec(self, namespace: str, template: Object) -> Object:
+    def spec(self, workload: Workload, template: Object) -> Object:
         """Return the spec that replaces that of a pod or a template."""
-        given = template["spec"]
+        given, namespace, preferred = template["spec"], workload.namespace, workload.preferred
         spec = {key: copy_json(given[key]) for key in _KEPT if given.get(key)}
         spec.setdefault("serviceAccountName", given.get("serviceAccount") or "default")
         spec |= {"automountServiceAccountToken": False, "enableServiceLinks": False}
@@ -59,10 +58,14 @@ class StandIns:
             away = {"key": "metadata.name", "operator": "NotIn", "values": [self.added_node]}
             for term in required.setdefault("nodeSelectorTerms", [{}]):
                 term["matchFields"] = [*items(term, "matchFields"), away]
+        if preferred:
+            on = ({"key": "metadata.name", "operator": "In", "values": [e]} for e in preferred)
+            terms = [{"weight": 100, "preference": {"matchFields": [each]}} for each in on]
+            sub(sub(spec, "affinity"), "nodeAffinity")[PREFERRED] = terms
         sidecars = (e for e in items(given, "initContainers") if e.get("restartPolicy") == "Always")
         containers = spec["containers"] = [*map(_container, (*given["containers"], *sidecars))]
         listening = [_declared(each) for each in containers]
-        listening[0] |= {*self._targets(namespace, labels_of(template))}.difference(*listening)
+        listening[0] |= {*self._targets(workload, labels_of(template))}.difference(*listening)
         for container, ports in zip(containers, listening, strict=True):
             container["args"] = _arguments(ports)
         if self.dns is not None and (port := self.dns.port_in(namespace, template)):
@@ -77,17 +80,24 @@ class StandIns:
             container["securityContext"] = _RESTRICTED
         return spec
 
-    def _targets(self, namespace: str, labels: Mapping[str, str]) -> Iterator[tuple[int, str]]:
+    def _targets(self, workload: Workload, labels: Mapping[str, str]) -> Iterator[tuple[int, str]]:
         """Yield the numeric target ports of the Services that select a pod."""
-        for service in self.services.get(namespace, ()):
+        for service in self.services.get(workload.namespace, ()):
             selector = dig(service, "spec", "selector") or {}
             missing = selector.items() - labels.items()
             if selector and all(
-                key.endswith(_ADDED_LABELS) and key not in labels for key, _ in missing
+                key not in labels and _may_get(workload, key, value) for key, value in missing
             ):
                 for port in items(service, "spec", "ports"):
                     if isinstance(target := port.get("targetPort") or port["port"], int):
                         yield target, port.get("protocol") or "TCP"
+
+
+def _may_get(workload: Workload, key: str, value: str) -> bool:
+    """Whether the controller adds a label to one of its pods."""
+    if key.endswith(("/pod-name", "job-name")):
+        return workload.name in (value, value.rpartition("-")[0])
+    return key.endswith("/pod-index") and workload.kind == "StatefulSet"
 
 
 def _container(given: Object) -> Object:

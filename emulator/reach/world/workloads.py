@@ -55,6 +55,8 @@ class Workload:
     origin: str
     source: Object | None = None
     groups: dict[tuple[str, str], list[Object]] = field(default_factory=dict)
+    # The nodes that its new pods prefer.
+    preferred: Sequence[str] = ()
 
     @property
     def label(self) -> str:
@@ -168,7 +170,7 @@ def from_template(
             name += "-1"
         template["metadata"]["labels"] = {k: v for k, v in labels.items() if "job-name" not in k}
         return _controller("Job", workload, name, template, None, 1)
-    selector = given.get("selector") or labels
+    selector: Object = given.get("selector") or dict(labels)
     is_plain = not selector.keys() & {"matchLabels", "matchExpressions"}
     selector = {"matchLabels": selector} if is_plain else selector
     is_contested = any(has_labels(labels_of(e), selector.get("matchLabels", {})) for e in others)
@@ -190,6 +192,10 @@ def around_pods(
     """Yield the pods of the input and their controllers; ``others`` are the namespace's pods."""
     members: list[Object] = []
     sets: list[Object] = []
+    # A Deployment's selector has no hash, and must not match the ReplicaSets of another one.
+    common = {k: v for k, v in _shared_labels(workload.pods).items() if k != HASH_LABEL}
+    is_marked = workload.kind == "Deployment" and _is_contested(common, workload.pods, others)
+    marked = _mark(workload.kind, workload.name) if is_marked else {}
     for (kind, name), group in workload.groups.items():
         pods = {name_of(pod): pin(pod) for pod in group}
         yield from pods.values()
@@ -199,9 +205,8 @@ def around_pods(
         template = replace(_template_of(own[0], kind, workload))
         shared = _shared_labels(own)
         names = {name_of(pod) for pod in own}
-        if not shared or any(
-            has_labels(labels_of(e), shared) for e in others if name_of(e) not in names
-        ):
+        shared |= marked
+        if _is_contested(shared, own, others):
             shared |= _mark(kind, name)
         for each in (template, *(pods[each] for each in sorted(names))):
             each["metadata"]["labels"] |= shared
@@ -216,6 +221,13 @@ def around_pods(
     yield from sets
     if workload.kind == "Deployment" and sets:
         yield _deployment(workload, sets, members)
+
+
+def _is_contested(
+    selector: Mapping[str, str], own: Sequence[Object], pods: Sequence[Object]
+) -> bool:
+    """Whether a selector is empty, or matches more of the pods than a controller's own."""
+    return not selector or sum(selector.items() <= labels_of(e).items() for e in pods) > len(own)
 
 
 def _deployment(workload: Workload, sets: Sequence[Object], pods: Sequence[Object]) -> Object:

@@ -83,6 +83,14 @@ def test_a_dump_of_a_vpc_keeps_its_pods_and_replaces_evicted_ones(tmp_path: Path
         # In the middle of a rollout, without its ReplicaSets.
         pod("web-aa-1", "a", "10.0.1.6", web | {"pod-template-hash": "aa"}, "ReplicaSet/web-aa"),
         pod("web-bb-1", "b", "10.0.66.9", web | {"pod-template-hash": "bb"}, "ReplicaSet/web-bb"),
+        # The selector of web matches it, too.
+        pod(
+            "canary-cc-1",
+            "a",
+            "10.0.1.9",
+            web | {"pod-template-hash": "cc"},
+            "ReplicaSet/canary-cc",
+        ),
         pod("db-0", "a", "10.0.1.4", {"app": "db"}, "StatefulSet/db"),
         pod("db-2", "b", "10.0.66.3", {"app": "db"}, "StatefulSet/db"),
         # Two DaemonSets with the same labels, each on only one node.
@@ -92,12 +100,12 @@ def test_a_dump_of_a_vpc_keeps_its_pods_and_replaces_evicted_ones(tmp_path: Path
         pod("openshift-dns/dns-1", "a", "10.0.1.8", dns, "DaemonSet/dns", **pod_spec(dns_port)),
     ]
     only_pods = {"from": [{"podSelector": {"matchLabels": {"app": "backup"}}}]}
-    to_api = {"to": [{"ipBlock": {"cidr": "172.16.0.2/32"}}], "ports": [{"port": 443}]}
+    to_api = {"to": [{"ipBlock": {"cidr": "10.0.1.200/32"}}], "ports": [{"port": 443}]}
     named_port = {"port": 53, "protocol": "UDP", "targetPort": "dns"}
     world = world_of(
         node("a", "10.0.1.5"),
         node("b", "10.0.66.5"),
-        *api_server("172.20.0.1", "172.16.0.2", 443),
+        *api_server("172.20.0.1", "10.0.1.200", 443),
         workload("Deployment", "web", replicas=9),
         service("web", web, HTTP, clusterIP="172.20.200.7"),
         service("openshift-dns/dns-default", dns, named_port, clusterIP="172.20.0.77"),
@@ -119,6 +127,7 @@ def test_a_dump_of_a_vpc_keeps_its_pods_and_replaces_evicted_ones(tmp_path: Path
             ready = Counter(owner(each) for each in after if is_true(each, "Ready"))
             assert ready == {
                 "deployment/web": 2,
+                "deployment/canary": 1,
                 "cronjob/backup": 1,
                 **dict.fromkeys(("statefulset/db", "daemonset/gpu", "daemonset/dns"), 1),
             }
@@ -132,7 +141,7 @@ def test_nodes_in_distant_networks_reach_each_other_through_tunnels(tmp_path: Pa
         pod(f"p{at}", name, f"192.168.0.{at}", {"app": name})
         for at, name in enumerate(("etcd", "far", "far", "etcd"))
     ]
-    spec = {"cidr": "192.168.0.0/24", "vxlanMode": "Always", "natOutgoing": True}
+    spec = {"cidr": "192.168.0.0/24", "vxlanMode": "Always", "natOutgoing": False}
     corefile = {"Corefile": ".:53 {\n  kubernetes corp.test in-addr.arpa\n}\n"}
     balancer = service("far", {"app": "far"}, HTTP | {"nodePort": 8000}, type="LoadBalancer")
     world = world_of(
@@ -167,6 +176,7 @@ def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None
     db = pod_spec(nodeSelector={"disk": "ssd"}, affinity={"podAntiAffinity": {required: [apart]}})
     near = apart | {"labelSelector": {"matchLabels": {"app": "absent"}}}
     world = world_of(
+        *api_server("10.96.0.1", "172.16.0.2", 443),
         obj("Namespace", "default", {"pod-security.kubernetes.io/enforce": "restricted"}),
         workload("Deployment", "web", pod_spec(initContainers=[sidecar], **needs), replicas=0),
         workload("StatefulSet", "db", db, replicas=5, serviceName="db"),
@@ -177,6 +187,7 @@ def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None
         workload("Job", "backup"),
         workload("Deployment", "lonely", pod_spec(affinity={"podAffinity": {required: [near]}})),
         service("web", {"app": "web"}, HTTP),
+        service("first", {"statefulset.kubernetes.io/pod-name": "db-0"}, {"port": 7}),
         service("typo", {"app": "web"}, {"port": 80, "targetPort": "http"}),
         service("db", {"app": "db"}, {"port": 5432}, clusterIP="None"),
         service(
@@ -199,10 +210,24 @@ def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None
         assert world.api_node not in {each["spec"].get("nodeName") for each in pods}
         assert "stand-in for web" in (await cluster.exec("db-0", "wget", "-qO-", "web")).stdout
         assert await connects(cluster, "deployment/web", "db-2.db", 5432)
+        assert await connects(cluster, "deployment/web", "first", 7)
         assert not await connects(cluster, "db-0", "typo", 80)
         assert (await cluster.trace("db-0", "deployment/web:15", udp=True)).delivered
 
     check(world, tmp_path, test)
+
+
+def test_a_new_workload_does_not_move_the_others(tmp_path: Path) -> None:
+    old = [workload("Deployment", f"app{at}", replicas=1 + at % 2) for at in range(6)]
+    found = []
+
+    async def record(cluster: podwire.Cluster) -> None:
+        pods = [each for each in await pods_of(cluster) if "/app" in owner(each)]
+        found.append(sorted((owner(each), each["spec"]["nodeName"]) for each in pods))
+
+    for more in ([], [workload("Deployment", "aaa"), workload("Job", "aab")]):
+        check(world_of(*old, *more, file={"dns": False}), tmp_path, record)
+    assert found[0] == found[1]
 
 
 def test_a_rejected_object_is_reported_with_its_origin(tmp_path: Path) -> None:

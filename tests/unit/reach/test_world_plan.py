@@ -87,7 +87,10 @@ def test_assumed_ranges_and_machines_avoid_what_policies_name() -> None:
         rule = {"to": [{"ipBlock": {"cidr": each}} for each in cidrs]}
         return world_of(workload("Deployment", "web"), policy("p", {}, "egress", rule))
 
-    assert blocks("10.0.0.0/8").cluster == blocks("192.168.0.0/16").cluster
+    assert blocks("0.0.0.0/0").cluster == blocks("192.168.0.0/16").cluster
+    assert not blocks("10.0.0.0/8").cluster["network"]["podCIDR"].startswith("10.")
+    internet = {"to": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["192.168.0.0/16"]}}]}
+    assert world_of(policy("p", {}, "egress", internet)).pod_ranges[0].network >> 24 == 192
     named = "10.244.3.0/24", "10.245.0.0/16", "10.96.0.1/32", "10.16.0.0/12"
     world = blocks(*named)
     file = world.cluster
