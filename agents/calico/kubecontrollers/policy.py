@@ -172,6 +172,8 @@ class PolicyController:
             return await self._try(self._client.create, resources[0])
         try:
             await self._client.create_all(resources)
+        except AlreadyExistsError:
+            return False  # the mirror is behind; its next change starts another sync
         except (UsageError, DatastoreError, EtcdError):
             half = len(resources) // 2
             return await self._create(resources[:half]) & await self._create(resources[half:])
