@@ -38,6 +38,8 @@ _CONTROLLERS: Final = {
 }
 # The loader turns these into Deployments.
 _ALIASES: Final = {"Rollout": "Deployment", "DeploymentConfig": "Deployment"}
+# The end of a ReplicaSet's generated name, which older pods do not have as a label.
+_HASH: Final = re.compile("[4-9bcdf]{8,10}")
 # Controllers set these labels, to other values than those in a dump.
 _GENERATED: Final = re.compile(
     r"(batch\.kubernetes\.io/)?controller-uid|controller-revision-hash|pod-template-generation|"
@@ -144,7 +146,7 @@ def _parent(key: tuple[str, str, str], obj: Object | None, pod: Object) -> tuple
         return (above, name) if above in ("Deployment", "CronJob") else None
     stem, _, suffix = name.rpartition("-")
     hashes = (value for label, value in labels_of(pod).items() if label.endswith(HASH_LABEL))
-    if kind == "ReplicaSet" and suffix in hashes:
+    if kind == "ReplicaSet" and (suffix in hashes or _HASH.fullmatch(suffix)):
         return "Deployment", stem
     return ("CronJob", stem) if kind == "Job" and re.fullmatch(r"\d{8,}", suffix) else None
 
@@ -200,6 +202,8 @@ def around_pods(
         pods = {name_of(pod): pin(pod) for pod in group}
         yield from pods.values()
         own = _in_sequence(name, group) if kind == "StatefulSet" else group
+        if kind == "DaemonSet":  # its controller deletes all but one pod for each node
+            own = [pod for node, pod in {target_node(e): e for e in group}.items() if node]
         if kind not in _CONTROLLERS or not own:
             continue
         template = replace(_template_of(own[0], kind, workload))
@@ -216,7 +220,10 @@ def around_pods(
             made["spec"]["ordinals"] = {"start": int(name_of(own[0]).rpartition("-")[2])}
             made["spec"]["serviceName"] = own[0]["spec"].get("subdomain", "")
         elif kind == "DaemonSet":
-            _only_on(template["spec"], {target_node(pods[each]) for each in names} - {""})
+            _only_on(
+                template["spec"],
+                {pods[name_of(e)]["spec"].get("nodeName") or target_node(e) for e in own},
+            )
         sets.append(made)
     yield from sets
     if workload.kind == "Deployment" and sets:
@@ -297,9 +304,9 @@ def _in_sequence(name: str, pods: Iterable[Object]) -> list[Object]:
 
 
 def _only_on(spec: Object, nodes: Iterable[str]) -> None:
-    """Make a DaemonSet's template fit exactly these nodes, if there are any."""
+    """Make a DaemonSet's template fit exactly these nodes."""
     fields = ({"key": "metadata.name", "operator": "In", "values": [e]} for e in sorted(nodes))
-    if terms := [{"matchFields": [each]} for each in fields]:
-        required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
-        spec |= {"affinity": {"nodeAffinity": required}, "tolerations": [{"operator": "Exists"}]}
-        spec.pop("nodeSelector", None)
+    terms = [{"matchFields": [each]} for each in fields]
+    required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
+    spec |= {"affinity": {"nodeAffinity": required}, "tolerations": [{"operator": "Exists"}]}
+    spec.pop("nodeSelector", None)

@@ -149,6 +149,16 @@ def test_finished_and_terminating_pods_are_replaced_by_one_of_the_template() -> 
     assert template["metadata"]["annotations"] == {WORKLOAD: "job/once"}
 
 
+def test_pods_without_nodes_get_no_daemonset_and_name_their_deployment() -> None:
+    pods = [
+        pod("agent-1", "", "", {"app": "agent"}, "DaemonSet/agent"),
+        pod("web-7df8cb8c66-x", "", "", {"app": "web"}, "ReplicaSet/web-7df8cb8c66"),
+    ]
+    world = world_of(*pods)
+    assert [*world.workloads] == [("default", "daemonset/agent"), ("default", "deployment/web")]
+    assert not of_kind(world, "DaemonSet")
+
+
 def test_a_daemonset_that_fits_no_node_is_named() -> None:
     windows = workload("DaemonSet", "agent", pod_spec(nodeSelector={"kubernetes.io/os": "windows"}))
     world = world_of(node("n", "10.0.0.2"), windows)
