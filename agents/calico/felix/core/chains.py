@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.felix.core import names
+from podwire.agents.calico.felix.core.label_index import LabelIndex
 from podwire.agents.calico.felix.core.model import (
     INTERFACE_PREFIX,
     IPIP_DEVICE,
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.calico.felix.core.model import Endpoint, Policy, Profile, State
+
+    _Applied = dict[str, tuple[list[Policy], list[Policy]]]
 
 WORKLOADS = f"{INTERFACE_PREFIX}+"
 _ACCEPTED = Rule(mark_set(ACCEPT_MARK), ACCEPT)
@@ -181,7 +184,7 @@ def _workload_to_host(state: State) -> Chain:
 def filter_table(state: State, sets: RequiredSets) -> TableRules:
     """The filter table: chains of policies, profiles and workloads, and the dispatch to them."""
     locals_ = state.local_endpoints()
-    applied = {each.interface: policies_of(state, each) for each in locals_}
+    applied = _applied_policies(state)
     selecting = {policy.name for each in applied.values() for both in each for policy in both}
     used = [policy for policy in state.policies if policy.name in selecting]
     profile_names = dict.fromkeys(name for each in locals_ for name in each.profiles)
@@ -229,13 +232,15 @@ def filter_table(state: State, sets: RequiredSets) -> TableRules:
     )
 
 
-def policies_of(state: State, endpoint: Endpoint) -> tuple[list[Policy], list[Policy]]:
-    """The policies that apply to an endpoint, ingress and egress, in their order."""
-    chosen = [policy for policy in state.policies if policy.selector.matches(endpoint.labels)]
-    return (
-        [policy for policy in chosen if "Ingress" in policy.types],
-        [policy for policy in chosen if "Egress" in policy.types],
-    )
+def _applied_policies(state: State) -> _Applied:
+    """The ingress and the egress policies of each local device, in their order."""
+    index = LabelIndex(endpoints := state.local_endpoints())
+    applied: _Applied = {each.interface: ([], []) for each in endpoints}
+    for policy in state.policies:
+        for endpoint in index.matching(policy.selector):
+            for own, kind in zip(applied[endpoint.interface], ("Ingress", "Egress"), strict=True):
+                own += [policy] if kind in policy.types else []
+    return applied
 
 
 def _policy_chains(policy: Policy, sets: RequiredSets, log_prefix: str) -> list[Chain]:
@@ -473,8 +478,9 @@ def chain_notes(state: State, chains: Sequence[Chain]) -> dict[str, ChainNote]:
             notes[names.limited(prefix, profile.name)] = ChainNote(
                 f"profile {profile.name}, {word}"
             )
+    applied = _applied_policies(state)
     for each in state.local_endpoints():
-        both = policies_of(state, each)
+        both = applied[each.interface]
         who = f"workload {each.namespace}/{each.workload}"
         for prefix, word, policies in (
             (names.TO_ENDPOINT, "ingress", both[0]),

@@ -13,6 +13,7 @@ from podwire.agents.calico.felix.core.chains import (
     raw_table,
 )
 from podwire.agents.calico.felix.core.elsewhere import Selection
+from podwire.agents.calico.felix.core.label_index import LabelIndex
 from podwire.agents.calico.felix.core.names import set_name
 from podwire.agents.calico.felix.core.network import Network, network_of
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets
@@ -80,21 +81,17 @@ def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:
     if state.vxlan_enabled:
         sets["all-vxlan-net"] = WantedSet("hash:net", hosts)
     named = {set_name(name, state.version): each for name, each in sets.items()}
+    index = LabelIndex(state.endpoints if wanted.selectors or wanted.ports else ())
     for name, selector in sorted(wanted.selectors.items()):
-        named[name] = WantedSet("hash:net", _selected(state, selector), Selection(selector))
+        named[name] = WantedSet("hash:net", _selected(state, index, selector), Selection(selector))
     for name, port in sorted(wanted.ports.items()):
-        named[name] = WantedSet("hash:ip,port", _ports(state, *port), Selection(*port))
+        named[name] = WantedSet("hash:ip,port", _ports(index, *port), Selection(*port))
     return named
 
 
-def _selected(state: State, selector: Selector) -> tuple[str, ...]:
+def _selected(state: State, index: LabelIndex, selector: Selector) -> tuple[str, ...]:
     """The addresses of selected endpoints and the networks of selected NetworkSets, sorted."""
-    addresses = {
-        ip
-        for endpoint in state.endpoints
-        if selector.matches(endpoint.labels)
-        for ip in endpoint.addresses
-    }
+    addresses = {ip for endpoint in index.matching(selector) for ip in endpoint.addresses}
     nets: set[str] = set()
     for each in state.network_sets:
         if selector.matches(each.labels):
@@ -103,11 +100,10 @@ def _selected(state: State, selector: Selector) -> tuple[str, ...]:
     return (*(format_ip(ip) for ip in sorted(addresses)), *sorted(nets))
 
 
-def _ports(state: State, selector: Selector, protocol: str, port: str) -> tuple[str, ...]:
+def _ports(index: LabelIndex, selector: Selector, protocol: str, port: str) -> tuple[str, ...]:
     found = {
         (ip, named.port)
-        for endpoint in state.endpoints
-        if selector.matches(endpoint.labels)
+        for endpoint in index.matching(selector)
         for named in endpoint.ports
         if (named.name, named.protocol) == (port, protocol)
         for ip in endpoint.addresses
