@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import sys
+import threading
 import time
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -19,11 +22,11 @@ from podwire.emulator.reach.result import Reachability
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
 
-# Progress appears after this time, and then at this interval in a log.
-QUIET_S: Final = 10.0
-TERMINAL_EVERY_S: Final = 0.2
+# The intervals of progress messages.
+LOG_EVERY_S: Final = 10.0
+TERMINAL_EVERY_S: Final = 0.5
 _FORMATS: Final[dict[str, Callable[[Reachability], str]]] = {
     "text": lambda report: f"{report}\n",
     "json": lambda report: json.dumps(report.to_json(), indent=2) + "\n",
@@ -122,14 +125,12 @@ def run(args: argparse.Namespace) -> int:
         args.cluster_file,
         not is_single,
     )
-    progress = _Progress()
     try:
-        report = runs.run(request, progress.show).only(**names)
+        with _progress() as progress:
+            report = runs.run(request, progress).only(**names)
     except PodwireError as error:
         # Exit code 1 would be taken for a difference.
         raise UsageError(str(error)) from None
-    finally:
-        progress.clear()
     sys.stdout.write(_FORMATS[args.output](report))
     for option, name in files.items():
         try:
@@ -150,19 +151,24 @@ def _full_name(name: str, namespace: str) -> str:
     return f"{namespace}/{name}" if "/" in name else f"{(*rest, namespace)[0]}/service/{service}"
 
 
-class _Progress:
-    """Shows the current step of a long run on stderr."""
+@contextlib.contextmanager
+def _progress() -> Generator[Callable[[str], None]]:
+    """Show the latest step of a long run on stderr; a single step can take minutes."""
+    steps, is_done, started_at = deque([""], maxlen=1), threading.Event(), time.monotonic()
+    is_terminal = sys.stderr.isatty()
 
-    def __init__(self) -> None:
-        self._is_terminal = sys.stderr.isatty()
-        self._next_at = time.monotonic() + (1.0 if self._is_terminal else QUIET_S)
+    def show() -> None:
+        while not is_done.wait(TERMINAL_EVERY_S if is_terminal else LOG_EVERY_S):
+            text = f"{time.monotonic() - started_at:.0f} s: {steps[0]}"
+            with contextlib.suppress(OSError):
+                line = f"{CLEAR_LINE}{text}" if is_terminal else f"{text}\n"
+                print(line, end="", file=sys.stderr, flush=True)
 
-    def show(self, step: str) -> None:
-        if (now := time.monotonic()) >= self._next_at:
-            self._next_at = now + (TERMINAL_EVERY_S if self._is_terminal else QUIET_S)
-            text = f"{CLEAR_LINE}{step}" if self._is_terminal else f"{step}\n"
-            print(text, end="", file=sys.stderr, flush=True)
-
-    def clear(self) -> None:
-        if self._is_terminal:
-            print(CLEAR_LINE, end="", file=sys.stderr, flush=True)
+    thread = threading.Thread(target=show, name="reach.progress")
+    thread.start()
+    try:
+        yield steps.append
+    finally:
+        is_done.set()
+        thread.join()
+        print(CLEAR_LINE * is_terminal, end="", file=sys.stderr, flush=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from typing import TYPE_CHECKING
@@ -67,6 +68,15 @@ def test_options_select_the_answers_and_the_exit_code(
 ) -> None:
     assert main(["reach", SHOP, *options, "-o", "json"]) == code
     assert [each["verdict"] for each in json.loads(capsys.readouterr().out)[part]] == expected
+
+
+def test_a_long_run_shows_its_progress(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("podwire.emulator.cli.reach.LOG_EVERY_S", 0.01)
+
+    assert main(["reach", SHOP, "--to", "api"]) == 0
+    assert re.search(r"^\d+ s: created \d+ of \d+ objects$", capsys.readouterr().err, re.MULTILINE)
 
 
 def test_a_namespace_and_a_cluster_file_complete_the_input(
