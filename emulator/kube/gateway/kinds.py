@@ -1,0 +1,22 @@
+"""The resources of Gateway API, and the names of the built-in implementation."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP as GROUP
+from podwire.emulator.kube.client.resource import Resource
+
+CLASSES: Final = Resource(GROUP, "v1", "gatewayclasses", "GatewayClass", False)
+GATEWAYS: Final = Resource(GROUP, "v1", "gateways", "Gateway", True)
+ROUTES: Final = Resource(GROUP, "v1", "httproutes", "HTTPRoute", True)
+# Every upstream release serves this version; only the latest ones have v1.
+GRANTS: Final = Resource(GROUP, "v1beta1", "referencegrants", "ReferenceGrant", True)
+RESOURCES: Final = (CLASSES, GATEWAYS, ROUTES, GRANTS)
+
+CLASS_NAME: Final = "podwire"
+CONTROLLER_NAME: Final = "podwire.dev/gateway-controller"
+# Each Gateway has a Deployment and a Service in this namespace.
+PROXY_NAMESPACE: Final = "podwire-gateway"
+# On those two and on the pods: the Gateway's "namespace/name", which may be too long for a label.
+GATEWAY_ANNOTATION: Final = "podwire.dev/gateway"
