@@ -61,7 +61,7 @@ class ControllersConfig:
     network_routes: NetworkRoutes | None = None
     """What the pod network announces, if it has the sessions with the routers."""
     installs_ingress: bool = True
-    """Whether the cluster gets IngressClasses, and a controller for its first Ingress."""
+    """Whether the cluster has the built-in Ingress controller and Gateway, with their classes."""
     storage_class: str = "local-path"
     """The name of the default StorageClass, which is created if the cluster has no class."""
     behavior: ControllerBehavior = MODERN.controllers

@@ -65,6 +65,7 @@ CONTROLLERS: Final = (
     "loadbalancer",
     "announcer",
     "ingress",
+    "gateway",
     "persistentvolume",
     "ephemeralvolume",
     "pvcprotection",

@@ -330,8 +330,8 @@ class Definitions:
 
 
 def _replacement(default: Object, stored: Object) -> Object:
-    """Return the stored definition, with the default's version: its controller reads that one."""
-    (needed,), versions = default["spec"]["versions"], items(stored, "spec", "versions")
+    """Return the stored definition, with the default's first version: its controller reads that."""
+    needed, versions = default["spec"]["versions"][0], items(stored, "spec", "versions")
     served = [each for each in versions if each.get("served")]
     if any(each.get("name") == needed["name"] for each in served):
         return stored

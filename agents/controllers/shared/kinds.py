@@ -68,9 +68,9 @@ class Kinds:
         """The informer of any kind; its objects have metadata and may lack everything else."""
         return self._informers.informer(resource, metadata_only=True)
 
-    def objects(self, resource: Resource) -> Informer:
+    def objects(self, resource: Resource, field_selector: str = "") -> Informer:
         """Return the informer of an optional kind; call it before any controller ``follow``s."""
-        return self._informers.informer(resource)
+        return self._informers.informer(resource, field_selector=field_selector)
 
     def follow(
         self, on_kind: Callable[[Resource], None], on_gone: Callable[[Resource], None]

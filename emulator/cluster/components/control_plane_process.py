@@ -23,6 +23,7 @@ from podwire.emulator.cluster.state.credentials import (
 from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener, listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.gateway.definitions import DEFINITIONS as GATEWAY_API
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -118,6 +119,7 @@ def controlplane_config(
     front = credentials.front_proxy
     has_routers = any(not machine.has_kubelet for machine in plan.spec.machines)
     accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
+    has_gateway = plan.spec.era.controllers.has_ingress and plan.spec.addons.ingress
     apiserver = ApiServerConfig(
         listen_host=plan.api_host,
         listen_port=plan.api_port,
@@ -136,7 +138,7 @@ def controlplane_config(
         tokens=tokens,
         node_port_range=plan.spec.node_ports,
         definitions=network.definitions,
-        default_definitions=network.default_definitions,
+        default_definitions=(*network.default_definitions, *(GATEWAY_API if has_gateway else ())),
         first_objects=first_objects(
             credentials.ca.read_text(), plan.spec.era.controllers, plan.spec.addons
         ),

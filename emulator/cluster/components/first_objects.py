@@ -9,12 +9,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.registry.bootstrap import NAMESPACES
+from podwire.agents.controllers.gateway.core.classes import gateway_class
 from podwire.agents.controllers.ingress.core import ingress_classes
 from podwire.agents.controllers.persistentvolume.core import default_class
 from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import plan_account
 from podwire.agents.controllers.shared.core.actions import Create
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
+from podwire.emulator.kube.gateway.kinds import CLASSES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,7 +35,7 @@ def first_objects(
         actions += plan_account(namespace, None).actions
         actions += plan_root_ca(namespace, None, ca_pem).actions
     if behavior.has_ingress and addons.ingress:
-        actions += ingress_classes()
+        actions += [*ingress_classes(), Create(CLASSES, gateway_class())]
     return (*_made_by(actions), default_class(addons.storage_class))
 
 

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.schema.builders import SELECTOR, TEXT, array, number, record
+from podwire.emulator.kube.apimachinery.schema.builders import (
+    OPAQUE,
+    SELECTOR,
+    TEXT,
+    array,
+    checked,
+    choice,
+    number,
+    record,
+)
 from podwire.emulator.kube.cluster_policy import kinds
 
 if TYPE_CHECKING:
@@ -24,26 +33,18 @@ def _set(item: Object) -> Object:
     return _some(item, 25) | {"x-kubernetes-list-type": "set"}
 
 
-def _choice(*values: str) -> Object:
-    return {**TEXT, "enum": [*values]}
-
-
-def _checked(schema: Object, rule: str, message: str) -> Object:
-    return schema | {"x-kubernetes-validations": [{"rule": rule, "message": message}]}
-
-
 _PORT: Final = number(1, 65535)
 _PRIORITY: Final = number(0, 1000)
-_CIDR: Final = _checked({**TEXT, "maxLength": 43}, "isCIDR(self)", "Invalid CIDR format provided")
+_CIDR: Final = checked({**TEXT, "maxLength": 43}, "isCIDR(self)", "Invalid CIDR format provided")
 _LABEL: Final = "[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?"
 _DOMAINS: Final = _set({**TEXT, "pattern": rf"^(\*\.)?({_LABEL}\.)+{_LABEL}\.?$"})
-_RANGE: Final = _checked(
+_RANGE: Final = checked(
     record("start end", start=_PORT, end=_PORT),
     "self.start < self.end",
     "Start port must be less than End port",
 )
 _TRANSPORT: Final = _one_of(destinationPort=_one_of(number=_PORT, range=_RANGE))
-_PROTOCOL: Final = _choice(*kinds.PROTOCOLS) | {"default": "TCP"}
+_PROTOCOL: Final = choice(*kinds.PROTOCOLS) | {"default": "TCP"}
 # The field of a rule that has its ports, the field of a port's name, and the other forms of a port.
 _PORTS: Final = {
     "v1alpha2": (
@@ -74,7 +75,7 @@ def _spec(resource: Resource, actions: str, most: int, **fields: Object) -> Obje
     ports, named, numbered = _PORTS[resource.version]
     common = {
         "name": {**TEXT, "maxLength": 100},
-        "action": _choice(*actions.split()),
+        "action": choice(*actions.split()),
         ports: _some(_one_of(**numbered, **{named: TEXT}), most),
     }
     ingress = record("action from", **common, **{"from": _some(_one_of(**inside), most)})
@@ -95,16 +96,16 @@ def _schema(resource: Resource, actions: str, most: int, **fields: Object) -> Ob
         kind=TEXT,
         metadata={"type": "object"},
         spec=_spec(resource, actions, most, **fields),
-        status={"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+        status=OPAQUE,
     )
 
 
 SCHEMAS: Final = {
     kinds.CLUSTER.kind: _schema(
-        kinds.CLUSTER, "Accept Deny Pass", 25, tier=_choice("Admin", "Baseline"), priority=_PRIORITY
+        kinds.CLUSTER, "Accept Deny Pass", 25, tier=choice("Admin", "Baseline"), priority=_PRIORITY
     ),
     kinds.ADMIN.kind: _schema(kinds.ADMIN, "Allow Deny Pass", 100, priority=_PRIORITY),
-    kinds.BASELINE.kind: _checked(
+    kinds.BASELINE.kind: checked(
         _schema(kinds.BASELINE, "Allow Deny", 100),
         "self.metadata.name == 'default'",
         'Only one baseline admin network policy with metadata.name="default" can be created in '

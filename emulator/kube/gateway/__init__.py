@@ -2,5 +2,5 @@
 
 ``kinds`` names the resources, and ``definitions`` has their schemas.  ``references`` resolves
 backends and certificates, ``attachment`` attaches routes to listeners, ``matching`` selects the
-rule for a request, and ``filters`` applies it.  ``support`` lists what the built-in Gateway rejects.
+rule for a request, and ``filters`` applies it.  ``support`` finds what the built-in one rejects.
 """

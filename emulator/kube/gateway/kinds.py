@@ -10,8 +10,7 @@ from podwire.emulator.kube.client.resource import Resource
 CLASSES: Final = Resource(GROUP, "v1", "gatewayclasses", "GatewayClass", False)
 GATEWAYS: Final = Resource(GROUP, "v1", "gateways", "Gateway", True)
 ROUTES: Final = Resource(GROUP, "v1", "httproutes", "HTTPRoute", True)
-# Every upstream release serves this version; only the latest ones have v1.
-GRANTS: Final = Resource(GROUP, "v1beta1", "referencegrants", "ReferenceGrant", True)
+GRANTS: Final = Resource(GROUP, "v1", "referencegrants", "ReferenceGrant", True)
 RESOURCES: Final = (CLASSES, GATEWAYS, ROUTES, GRANTS)
 
 CLASS_NAME: Final = "podwire"

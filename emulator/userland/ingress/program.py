@@ -49,7 +49,7 @@ from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Coroutine, Iterable, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
@@ -79,7 +79,7 @@ class IngressController:
         self._addresses = status_addresses(flag_value(ctx.argv, "publish-status-address", ""))
         self._without_class = watches_without_class(ctx.argv)
         self._changed = asyncio.Event()
-        self._informers = SharedInformers(client, _printed_log(ctx))
+        self._informers = SharedInformers(client, printed_log(ctx))
         self._ingresses = self._follow(INGRESSES)
         self._classes = self._follow(INGRESSCLASSES)
         services = self._follow(SERVICES)
@@ -111,30 +111,8 @@ class IngressController:
 
     async def run(self) -> int:
         """Serve until stopped."""
-        ctx = self._ctx
-        master = Master(ctx, self._version, CONFIG, "")
-        async with asyncio.TaskGroup() as group:
-            watching = group.create_task(self._informers.run())
-            if not await self._is_informed():
-                watching.cancel()
-                return 0
-            self._write()
-            serving = group.create_task(master.run())
-            following = group.create_task(self._obey(master))
-            code = await serving
-            watching.cancel()
-            following.cancel()
-        return code
-
-    async def _is_informed(self) -> bool:
-        """Wait until all objects are known; False if the container is to stop before."""
-        informed = asyncio.ensure_future(self._informers.wait_synced())
-        stopped = asyncio.ensure_future(self._ctx.stop.wait())
-        await asyncio.wait((informed, stopped), return_when=asyncio.FIRST_COMPLETED)
-        is_informed = informed.done()
-        for task in (informed, stopped):
-            task.cancel()
-        return is_informed
+        master = Master(self._ctx, self._version, CONFIG, "")
+        return await serve_and_follow(master, self._informers, self._write, self._obey)
 
     async def _obey(self, master: Master) -> None:
         """Apply changes, and publish where Ingresses are served."""
@@ -288,7 +266,30 @@ class IngressController:
         return is_published
 
 
-def _printed_log(ctx: ContainerContext) -> logging.Logger:
+async def serve_and_follow(
+    master: Master,
+    informers: SharedInformers,
+    configure: Callable[[], object],
+    follow: Callable[[Master], Coroutine[None, None, None]],
+) -> int:
+    """Run the informers; once they have all objects, configure nginx and run it with ``follow``."""
+    async with asyncio.TaskGroup() as group:
+        watching = group.create_task(informers.run())
+        informed = group.create_task(informers.wait_synced())
+        stopped = group.create_task(master.ctx.stop.wait())
+        await asyncio.wait((informed, stopped), return_when=asyncio.FIRST_COMPLETED)
+        tasks, code = [watching, informed, stopped], 0
+        if informed.done():
+            configure()
+            serving = group.create_task(master.run())
+            tasks.append(group.create_task(follow(master)))
+            code = await serving
+        for task in tasks:
+            task.cancel()
+    return code
+
+
+def printed_log(ctx: ContainerContext) -> logging.Logger:
     """A log that goes to the container's."""
     log = logging.Logger("ingress")
 

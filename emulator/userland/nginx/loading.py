@@ -17,13 +17,14 @@ from podwire.emulator.userland.nginx.pages import error_time
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.config import Config
+    from podwire.emulator.userland.nginx.core.site import Content
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 PREFIX: Final = "/etc/nginx"
 
 
 async def _load(
-    ctx: ContainerContext, version: str, path: str, extra: str
+    ctx: ContainerContext, version: str, path: str, extra: str, content: Content | None = None
 ) -> tuple[Config, ConfiguredSite]:
     """Read the configuration and look up its names; raises ConfigError."""
 
@@ -59,6 +60,7 @@ async def _load(
         files=ctx.files,
         hostname=ctx.hostname,
         version=version,
+        content=content,
     )
     return config, ConfiguredSite(ctx, site, certificates)
 
@@ -70,11 +72,11 @@ def _report_error(ctx: ContainerContext, error: ConfigError) -> None:
 
 
 async def load_site(
-    ctx: ContainerContext, version: str, path: str, extra: str
+    ctx: ContainerContext, version: str, path: str, extra: str, content: Content | None = None
 ) -> ConfiguredSite | None:
     """The site of a configuration; None if it has an error, which is printed."""
     try:
-        _, site = await _load(ctx, version, path, extra)
+        _, site = await _load(ctx, version, path, extra, content)
     except ConfigError as error:
         _report_error(ctx, error)
         return None

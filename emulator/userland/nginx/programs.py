@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.nginx.configured import ConfiguredSite
     from podwire.emulator.userland.nginx.core.request_head import RequestHead
+    from podwire.emulator.userland.nginx.core.site import Content
     from podwire.emulator.userland.program_io import Files
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
 
@@ -53,7 +54,16 @@ _prepared: Final[weakref.WeakSet[Files]] = weakref.WeakSet()
 class Master:
     """A running nginx; ``nginx -s`` finds it by the container's files."""
 
-    __slots__ = ("_clients", "_config", "_extra", "_service", "_site", "_version", "ctx")
+    __slots__ = (
+        "_clients",
+        "_config",
+        "_content",
+        "_extra",
+        "_service",
+        "_site",
+        "_version",
+        "ctx",
+    )
 
     running: Final[weakref.WeakKeyDictionary[Files, Master]] = weakref.WeakKeyDictionary()
     # Set when one listens, for the command that has started it.
@@ -63,8 +73,16 @@ class Master:
         weakref.WeakKeyDictionary()
     )
 
-    def __init__(self, ctx: ContainerContext, version: str, config: str, extra: str) -> None:
+    def __init__(
+        self,
+        ctx: ContainerContext,
+        version: str,
+        config: str,
+        extra: str,
+        content: Content | None = None,
+    ) -> None:
         self.ctx = ctx
+        self._content = content
         self._version = version
         self._config = config
         self._extra = extra
@@ -96,7 +114,7 @@ class Master:
         else:
             from podwire.emulator.userland.nginx.loading import load_site
 
-            found = await load_site(ctx, self._version, self._config, self._extra)
+            found = await load_site(ctx, self._version, self._config, self._extra, self._content)
             if found is None:
                 return False
             site, addresses, ipv6_only = found, found.addresses, found.ipv6_only

@@ -44,8 +44,10 @@ GROUP_PRIORITIES: Final = {
 }
 # Groups of this server without an APIService.  Nobody else can serve the aggregator's own; that of
 # metrics comes with metrics-server, whose chart would not install over another one.  MetalLB's
-# group leaves no trace in a cluster that does not use it.
-UNREGISTERED: Final = frozenset({KIND.group, "metrics.k8s.io", "metallb.io"})
+# and Gateway API's groups leave no trace in a cluster that does not use them.
+UNREGISTERED: Final = frozenset(
+    {KIND.group, "metrics.k8s.io", "metallb.io", "gateway.networking.k8s.io"}
+)
 CUSTOM_PRIORITY: Final = 1000
 CUSTOM_VERSION_PRIORITY: Final = 100
 # Versions of Kubernetes' own groups by their stage, and the two that differ.

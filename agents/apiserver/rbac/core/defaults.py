@@ -249,6 +249,12 @@ _SYSTEM: Final = {
             on("create", "deployments", "apps"),
             on("create", "ingressclasses", "networking.k8s.io"),
             on("patch update", "ingresses/status", "networking.k8s.io"),
+            on("create", "gatewayclasses", "gateway.networking.k8s.io"),
+            on(
+                "patch",
+                "gatewayclasses/status gateways/status httproutes/status",
+                "gateway.networking.k8s.io",
+            ),
             on("patch", "ipaddresspools/status", "metallb.io"),
             on("create", "clusterrolebindings clusterroles", GROUP),
         )

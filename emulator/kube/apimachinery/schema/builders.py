@@ -24,7 +24,21 @@ def number(low: int, high: int = (1 << 32) - 1) -> Object:
     return {"type": "integer", "minimum": low, "maximum": high}
 
 
-TEXT: Final = {"type": "string"}
+def choice(*values: str) -> Object:
+    """Return the schema of a string with one of these values."""
+    return {**TEXT, "enum": [*values]}
+
+
+def checked(schema: Object, *rules_and_messages: str) -> Object:
+    """Add CEL rules to a schema; each is followed by its message."""
+    pairs = zip(rules_and_messages[::2], rules_and_messages[1::2], strict=True)
+    rules = [{"rule": rule, "message": message} for rule, message in pairs]
+    key = "x-kubernetes-validations"
+    return schema | {key: [*schema.get(key, ()), *rules]}
+
+
+OPAQUE: Final[Object] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+TEXT: Final[Object] = {"type": "string"}
 TEXTS: Final = array(TEXT)
 SELECTOR: Final = record(
     matchLabels={"type": "object", "additionalProperties": TEXT},

@@ -13,12 +13,15 @@ from podwire.emulator.userland.nginx.core.visit import Visit
 
 if TYPE_CHECKING:
     import re
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from podwire.emulator.userland.nginx.core.config import Config, Server
+    from podwire.emulator.userland.nginx.core.response import Outcome
     from podwire.emulator.userland.nginx.core.syntax import Files
     from podwire.emulator.userland.nginx.core.upstream import Upstream
     from podwire.emulator.userland.nginx.core.variables import Request
+
+    Content = Callable[[Visit], Outcome]
 
 ACCESS_LOG: Final = "/var/log/nginx/access.log"
 ERROR_LOG: Final = "/var/log/nginx/error.log"
@@ -35,7 +38,10 @@ class Site:
         files: Files,
         hostname: str,
         version: str,
+        content: Content | None = None,
     ) -> None:
+        """``content`` replaces the content phase, as a module of nginx would."""
+        self.content = content
         self.config: Config = config
         self.upstreams = upstreams
         self.files = files

@@ -330,6 +330,8 @@ class Visit:
         return (scope.own[name][0] if name in scope.own else None), scope
 
     def _content(self) -> Outcome:
+        if self.site.content is not None:
+            return self.site.content(self)
         proxy, scope = self.handler("proxy_pass")
         if proxy is not None:
             return forward(self, proxy, scope)
