@@ -361,7 +361,7 @@ class Calico(Network):
         """The DaemonSet calico-node."""
         from podwire.agents.calico.parts.system_pod import system_pod
 
-        return system_pod(self.autodetection, self.ip_families)
+        return system_pod(self.autodetection, self.ip_families, self.pod_cidr6)
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:

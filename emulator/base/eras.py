@@ -162,6 +162,8 @@ class Era(NamedTuple):
     has_vagrant_laptop: bool = False
     # Not Calico 3.1: the CNI plugin annotates pods with their addresses.
     calico_annotates_pods: bool = True
+    # Since Calico 3.17: the MTU of pods is derived from the node's, instead of being 1440.
+    calico_detects_mtu: bool = True
     # LoadBalancer Services get addresses by default, as with MetalLB.
     has_default_balancer_pool: bool = True
     # Not flannel 0.7 and Calico 3.1, which ran on etcd alone: Nodes show their network's addresses.
@@ -216,6 +218,7 @@ KUBEADM_2018: Final = Era(
     ),
     login="centos",
     calico_annotates_pods=False,
+    calico_detects_mtu=False,
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
     has_ipv6=False,
@@ -270,6 +273,7 @@ COREOS_2017: Final = Era(
     KUBEADM_2018.tools._replace(docker="1.12.6", kubectl="1.5"),
     login="core",
     has_vagrant_laptop=True,
+    calico_detects_mtu=False,
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
     has_ipv6=False,

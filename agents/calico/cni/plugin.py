@@ -163,9 +163,11 @@ class CalicoCni:
         annotate: Callable[[PodLike, dict[str, str]], Awaitable[None]] | None = None,
         programmed: Callable[[], bool] = lambda: True,
         mtu: int = DEFAULT_MTU,
+        derived_mtu: Callable[[], int] = lambda: DEFAULT_MTU,
         families: tuple[int, ...] = (4,),
     ) -> None:
         self._families = families
+        self._derived_mtu = derived_mtu
         self._kernel = kernel
         self._root = root_dir
         self._node = node
@@ -249,7 +251,7 @@ class CalicoCni:
                 IFNAME,
                 interface,
                 addresses,
-                mtu=conf.mtu,
+                mtu=conf.mtu or self._derived_mtu(),
                 mac=request.mac,
             )
         )

@@ -136,7 +136,8 @@ class CalicoNetwork(NodeNetwork):
             namespace_of=self._namespace,
             annotate=self._annotate if config.era.calico_annotates_pods else None,
             programmed=self._programmed.is_set,
-            mtu=self._first_mtu(),
+            mtu=self._default_mtu(),
+            derived_mtu=self._derived_mtu,
             families=network.ip_families,
         )
         self._birds = {each: NodeBird(network, machine, each) for each in sorted({4, *families})}
@@ -164,11 +165,19 @@ class CalicoNetwork(NodeNetwork):
             commands |= {"birdc6": birdc6, "birdcl6": birdc6}
         return commands
 
-    def _first_mtu(self) -> int:
-        """The MTU of pods until calico-config is read; it must fit into every tunnel."""
-        if self._config.topology.is_routed:
-            return self._mtus({})[0]
-        return min(DEFAULT_MTU, self._mtus({})[0]) if 6 in self._families else DEFAULT_MTU
+    def _default_mtu(self) -> int:
+        """The MTU in the CNI configuration unless ``veth_mtu`` sets one; 0 is automatic."""
+        return (
+            0
+            if self._config.era.calico_detects_mtu or self._config.topology.is_routed
+            else DEFAULT_MTU
+        )
+
+    def _derived_mtu(self) -> int:
+        """The smallest MTU of felix's tunnels and of the node's interface."""
+        planes = (each.programmed for each in self._dataplanes.values() if each.programmed)
+        tunnels = (tunnel.mtu for each in planes for tunnel in each.network.tunnels)
+        return min((self._machine.kernel.root.device(self._nic).mtu, *tunnels))
 
     def _address6(self) -> Address:
         """The node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
@@ -372,15 +381,15 @@ class CalicoNetwork(NodeNetwork):
         if self._address != before:
             self._address_detected.set()
 
-    def _mtus(self, data: Mapping[str, str]) -> tuple[int, int]:
-        from podwire.agents.calico.parts.system_pod import read_mtus
+    def _veth_mtu(self, data: Mapping[str, str]) -> int:
+        from podwire.agents.calico.parts.system_pod import read_mtu
 
-        return read_mtus(data, self._settings, self._machine.kernel.root.device(self._nic).mtu)
+        return read_mtu(data, self._families)
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Apply ``veth_mtu`` to the tunnels and to new pods."""
-        mtu, self._tunnel_mtu = self._mtus(data)
-        self._cni.install(mtu)
+        self._tunnel_mtu = self._veth_mtu(data)
+        self._cni.install(self._tunnel_mtu or self._default_mtu())
         return ()
 
     def check_pod(
@@ -391,7 +400,7 @@ class CalicoNetwork(NodeNetwork):
         from podwire.agents.calico.parts.misconfigurations import wrong_interface_of
         from podwire.agents.calico.parts.system_pod import AUTODETECTION
 
-        self._mtus(data)
+        self._veth_mtu(data)
         method, address = env.get(AUTODETECTION, ""), self._address
         parse_method(method)
         with contextlib.suppress(UsageError):

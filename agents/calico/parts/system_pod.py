@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
-from podwire.agents.calico.felix.core.model import IPIP_OVERHEAD, VXLAN_OVERHEADS
 from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
 from podwire.emulator.base.errors import UsageError
@@ -15,11 +14,11 @@ from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.parts.bird import NodeBird
     from podwire.agents.node.units.unit import Unit
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.userland.shell.context import ShellContext
 
 CONFIG_MAP: Final = "calico-config"
@@ -39,14 +38,18 @@ def _from_config(name: str, key: str) -> dict[str, Any]:
     return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
 
 
-def system_pod(autodetection: str = "", families: tuple[int, ...] = (4,)) -> SystemPod:
-    """Describe the pod."""
+def system_pod(
+    autodetection: str = "", families: tuple[int, ...] = (4,), pool6: Prefix | None = None
+) -> SystemPod:
+    """Describe the pod; ``pool6`` is the range of the first IPv6 pool."""
     birds = [f"-{bird_name(version)}-ready" for version in sorted(families)]
     probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", *birds]}}
     method = [{"name": AUTODETECTION, "value": autodetection}] if autodetection else []
+    ipv6 = {"IP6": "autodetect", "FELIX_IPV6SUPPORT": "true", "CALICO_IPV6POOL_CIDR": str(pool6)}
     fields = {
         "env": [
             *method,
+            *({"name": name, "value": value} for name, value in ipv6.items() if pool6),
             _from_config("CALICO_NETWORKING_BACKEND", "calico_backend"),
             _from_config("FELIX_IPINIPMTU", "veth_mtu"),
             _from_config("FELIX_VXLANMTU", "veth_mtu"),
@@ -73,19 +76,15 @@ def system_pod(autodetection: str = "", families: tuple[int, ...] = (4,)) -> Sys
     )
 
 
-def read_mtus(data: Mapping[str, str], settings: Calico, nic_mtu: int) -> tuple[int, int]:
-    """Return the MTU of pods, and that of tunnels (0: automatic); raises UsageError."""
+def read_mtu(data: Mapping[str, str], families: Collection[int]) -> int:
+    """Return the MTU of pods and tunnels (0: automatic); raises UsageError."""
     text = data.get("veth_mtu", "0")
     mtu = int(text) if text.isascii() and text.isdigit() and len(text) <= 5 else -1
-    if 0 < mtu < MIN_MTU and 6 in settings.ip_families:
+    if 0 < mtu < MIN_MTU and 6 in families:
         raise UsageError(f"{CONFIG_MAP}: IPv6 needs a veth_mtu of at least {MIN_MTU}, not {mtu}")
-    if mtu in MTU_RANGE:
-        return mtu, mtu
-    if mtu:
+    if mtu and mtu not in MTU_RANGE:
         raise UsageError(f"{CONFIG_MAP}: veth_mtu must be 0 or from 68 to 65535, not {text!r}")
-    if settings.vxlan_mode != "Never":
-        return nic_mtu - VXLAN_OVERHEADS[max(settings.ip_families)], 0
-    return nic_mtu - (0 if settings.ipip_mode == "Never" else IPIP_OVERHEAD), 0
+    return mtu
 
 
 def calico_node_command(

@@ -150,7 +150,7 @@ def test_the_tunnel_takes_20_bytes_of_the_path_and_senders_learn_it(
     path = cluster.node("a", "tracepath", "-n", addresses["far"]).out
     assert "pmtu 1480" in path
     # Fragments of a datagram larger than any device on the way come together again.
-    sizes = ("1412", "1413", "4000")
+    sizes = ("1452", "1453", "4000")
     for size in sizes:
         ping = ("exec", "asks", "--", "ping", "-c", "1", "-W", "2", "-s", size, addresses["far"])
         assert "1 received" in cluster.kubectl(*ping).out

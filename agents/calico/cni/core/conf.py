@@ -86,7 +86,8 @@ def default_conf(node: str, mtu: int = DEFAULT_MTU, families: Collection[int] = 
 class CalicoConf:
     """The configuration of the calico plugin, the first in a .conflist.
 
-    ``families`` are the IP versions that IPAM assigns, and ``pools`` its pools by IP version.
+    ``families`` are the IP versions that IPAM assigns, and ``pools`` its pools by IP version.  An
+    ``mtu`` of 0 means the one that felix has derived.
     """
 
     network: str
@@ -108,7 +109,7 @@ class CalicoConf:
             conf = cls(
                 str(document["name"]),
                 str(document.get("cniVersion", "0.2.0")),
-                int(plugin.get("mtu") or DEFAULT_MTU),
+                int(plugin.get("mtu") or 0),
                 (4,) * (ipam.get("assign_ipv4") != "false")
                 + (6,) * (ipam.get("assign_ipv6") == "true"),
                 {each: tuple(ipam.get(f"ipv{each}_pools") or ()) for each in (4, 6)},
