@@ -182,6 +182,7 @@ class Kubelet:
     async def run(self) -> None:
         """Serve until cancelled."""
         count_tasks(asyncio.get_running_loop())
+        self._role.log.info('Hairpin mode set to "hairpin-veth"')
         dead = await self._plugin.collect([])
         if dead:
             self._role.log.info("released the addresses of %d dead sandboxes", len(dead))

@@ -18,6 +18,7 @@ from podwire.agents.node.late_join import until_others_are_used
 from podwire.agents.node.progress import Applied
 from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.node.speaker import Speaker
+from podwire.agents.node.units.processes import list_process
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.kube.client.announcements import uses_bgp
@@ -97,6 +98,8 @@ class Services:
             self.router = RouterSpeakers(config, kernel, uplink.network, uplink.links.name_of)
             names = (BIRD,)
         self.units = {name: self.faults.programs.unit(name) for name in names}
+        for unit in self.units.values():
+            list_process(unit, self.processes, config.kubernetes_name)
         uplink.links.on_change.append(self._report_annotations)
 
     @cached_property

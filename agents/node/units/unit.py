@@ -36,6 +36,8 @@ class Unit:
         # Called when it starts again, and when it ends.
         self.on_restart: Callable[[], None] = lambda: None
         self.on_end: Callable[[], None] = lambda: None
+        # Gets True when its process has started, and False when that has ended.
+        self.on_process: Callable[[bool], None] = lambda is_running: None
         self._now = now
         self.journal.write(SYSTEMD, f"Started {name}.service.")
 
@@ -83,6 +85,7 @@ class Unit:
         self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else killed)
         self.since = self._now()
         self.gate.discard_held()
+        self.on_process(False)
         self.on_end()
         self.killed.set()
         self.killed = asyncio.Event()
@@ -90,6 +93,7 @@ class Unit:
     def _start(self) -> None:
         self.journal.write(SYSTEMD, f"Started {self.name}.service.")
         self.since, self.is_stopped = self._now(), False
+        self.on_process(True)
         self.on_restart()
 
     def _notify(self) -> None:

@@ -69,6 +69,7 @@ IMAGES: Final = (
     "pause",
     "python",
     "redis",
+    "serve_hostname",
     "stand_in",
     "test_webserver",
     "tools.ubuntu",

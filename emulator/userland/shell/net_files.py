@@ -18,8 +18,16 @@ if TYPE_CHECKING:
 _PROC: Final = "/proc/net/"
 _PROC_SYS: Final = "/proc/sys/"
 _SYS: Final = "/sys/class/net/"
+# The same files; on Linux, those above are links to them.
+_VIRTUAL: Final = "/sys/devices/virtual/net/"
 # Directories above them, which the underlying file system may lack, and what they gain.
-_PARENTS: Final = {"/proc": ("net", "sys"), "/sys": ("class",), "/sys/class": ("net",)}
+_PARENTS: Final = {
+    "/proc": ("net", "sys"),
+    "/sys": ("class", "devices"),
+    "/sys/class": ("net",),
+    "/sys/devices": ("virtual",),
+    "/sys/devices/virtual": ("net",),
+}
 
 
 def with_net_files(
@@ -89,7 +97,7 @@ class NetFiles:
         name = normalize(path)
         if f"{name}/".startswith(_PROC_SYS):
             return _SysctlFiles(self._clock, ProcSys(self.ns, self._warn), self._may_set_sysctls)
-        if f"{name}/".startswith((_PROC, _SYS)) or (
+        if f"{name}/".startswith((_PROC, _SYS, _VIRTUAL)) or (
             name in _PARENTS and not self.below.is_dir(name)
         ):
             return self._snapshot(name)
@@ -103,13 +111,14 @@ class NetFiles:
         generated: dict[str, Callable[[], bytes]] = {
             _PROC + file: partial(self._render, render) for file, render in PROC_NET.items()
         }
-        device = name.removeprefix(_SYS).partition("/")[0]
+        root = _VIRTUAL if f"{name}/".startswith("/sys/devices/") else _SYS
+        device = name.removeprefix(root).partition("/")[0]
         if device in self.ns.devices:
             for file, text in device_attributes(self.ns, device).items():
-                generated[f"{_SYS}{device}/{file}"] = partial(_content, name, text)
-        directories = [_SYS + each for each in self.ns.devices]
+                generated[f"{root}{device}/{file}"] = partial(_content, name, text)
+        directories = [root + each for each in self.ns.devices]
         if device in self.ns.devices and self.ns.devices[device].kind == "bridge":
-            directories.append(f"{_SYS}{device}/brif")
+            directories.append(f"{root}{device}/brif")
         files = MemoryFiles(self._clock, generated=generated, directories=directories, writable=())
         files.mode = 0o444
         return files

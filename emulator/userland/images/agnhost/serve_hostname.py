@@ -33,23 +33,23 @@ FLAGS: Final = (
 )
 
 
-async def run(ctx: ContainerContext, options: Options) -> int:
-    """Serve until SIGTERM."""
+async def run(ctx: ContainerContext, options: Options, end: str = "") -> int:
+    """Serve until SIGTERM; ``end`` follows the name in HTTP responses."""
     raw = options.is_set("tcp") or options.is_set("udp")
     if raw and options.is_set("http"):
         return fatal(ctx, "Can't server TCP/UDP mode and HTTP mode at the same time")
     port = options.number("port")
     log(ctx, f"Serving on port {port}.")
-    status = await (_serve_raw(ctx, options, port) if raw else _serve_http(ctx, options, port))
+    status = await (_serve_raw(ctx, options, port) if raw else _serve_http(ctx, options, port, end))
     if not status:
         log(ctx, "Shutting down after receiving signal: terminated.")
     return status
 
 
-async def _serve_http(ctx: ContainerContext, options: Options, port: int) -> int:
+async def _serve_http(ctx: ContainerContext, options: Options, port: int, end: str) -> int:
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         log(ctx, f"HTTP request from {client_of(request)}")
-        response = text_response(ctx.hostname)
+        response = text_response(ctx.hostname + end)
         if options.is_set("close"):
             response.force_close()
         return response
