@@ -19,6 +19,7 @@ from podwire.agents.apiserver.registry.conversion import Converter
 from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks, DefinitionHooks
 from podwire.agents.apiserver.registry.crds import Definitions
 from podwire.agents.apiserver.registry.metallb_hooks import MetalLbHooks
+from podwire.agents.apiserver.registry.node_hooks import NodeHooks
 from podwire.agents.apiserver.registry.objects import Objects
 from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
@@ -31,6 +32,7 @@ from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefini
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
 from podwire.emulator.kube.apimachinery.kinds.authentication.tokenreview import KIND as TOKEN_REVIEW
+from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S, evicted_after
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
 from podwire.emulator.kube.apimachinery.kinds.core.service import with_families
@@ -93,6 +95,7 @@ class Assembly:
         objects, hooks = self.objects, self.objects.hooks
         self._service_hooks = ServiceHooks(objects, self._addresses)
         self._definition_hooks = DefinitionHooks(objects, self._config.storage_roots)
+        hooks.by_directory[NODE.directory] = NodeHooks()
         hooks.by_directory[SERVICE.directory] = self._service_hooks
         hooks.by_directory[CUSTOM_RESOURCE_DEFINITION.directory] = self._definition_hooks
         hooks.custom_resources = CustomResourceHooks(objects, self._definition_hooks)

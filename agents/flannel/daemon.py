@@ -48,7 +48,7 @@ from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.base.eras import FlannelBehavior
@@ -117,12 +117,14 @@ class FlannelConfig:
     servers: ServerNetwork | None = None
     # Is entered for reading all leases, which may have to wait.
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
-    # Gets the value of the node's lease when the subnet file is written.
-    on_lease: Callable[[LeaseAttrs], None] = lambda attrs: None
+    # Gets the value of the node's lease, and its subnets, when the subnet file is written.
+    on_lease: Callable[[LeaseAttrs, Sequence[Prefix]], None] = lambda attrs, subnets: None
     # Gets a function that returns what this run knows, also after it has ended.
     on_running: Callable[[Callable[[], list[Knowledge]]], None] = lambda knowledge: None
     # Replaces the backend of the network configuration in etcd.
     backend: BackendConfig | None = None
+    # Each replaces that configuration's network of its IP family.
+    networks: tuple[Prefix, ...] = ()
     # The IP versions that the network configuration must enable, and the NIC's IPv6 address.
     families: tuple[int, ...] = (4,)
     node_ip6: int = 0
@@ -197,6 +199,9 @@ class _Flanneld:
         for family in self._families:
             subnet = self._lease.key.of_family(family.version)
             assert subnet is not None
+            if not self._config.ip_masq:
+                rules = masquerade_rules(family.network.network, subnet, self._config.behavior)
+                self._kernels[family.version].remove_rules(rules)
             family.start(subnet, self._rule_sets(family.network.network, subnet))
         self._write_files()
         self._config.on_running(self._knowledge)
@@ -222,6 +227,7 @@ class _Flanneld:
                 data = await self._registry.network_config()
                 network = parse_network_config(data, self._config.behavior)
                 self._check_families(network)
+                network = network.with_networks(self._config.networks)
                 return network.with_backend(self._config.backend or network.backend)
             except (UsageError, EtcdError, OSError) as error:
                 # Logged once, not on every retry: it may be written later.
@@ -335,7 +341,7 @@ class _Flanneld:
             self._config.ip_masq,
         )
         _write_atomically(self._config.subnet_file, env.text())
-        self._config.on_lease(self._attrs)
+        self._config.on_lease(self._attrs, [family.subnet for family in self._families])
         if self._config.docker_opts_file:
             _write_atomically(self._config.docker_opts_file, docker_options(env, combined=False))
 

@@ -252,6 +252,13 @@ class FlannelKernel:
         self._netfilter.restore(rules.restore_text(missing))
         self._written[rules.chain] = self._specs(rules.table, rules.chain)
 
+    def remove_rules(self, rules: RuleSet) -> None:
+        """Remove the jumps and empty the chain of a rule set that an earlier run has written."""
+        missing = rules.missing_jumps(self._read_chain)
+        if lines := [f"-D {jump[0]} {jump[1]}" for jump in rules.jumps if jump not in missing]:
+            flush = [f":{rules.chain} - [0:0]"] if rules.chain else []
+            self._netfilter.restore("\n".join([f"*{rules.table}", *flush, *lines, "COMMIT", ""]))
+
     def _specs(self, table: str, chain: str) -> tuple[RuleSpec, ...]:
         # Not ``tables``: kube-proxy would write what may wait, and none of that is flannel's.
         found = self._netfilter.made_tables.get(table)

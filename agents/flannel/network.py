@@ -194,6 +194,11 @@ class Flannel(Network):
             subnet, self.pod_cidr, self.pod_cidr6, default_subnet_len(self.pod_cidr6)
         )
 
+    def reserved_subnets(self, addresses: Collection[int]) -> list[Prefix]:
+        """Return the subnets that are kept for the node with these addresses."""
+        found = [subnet for ip, subnet in self.reservations if ip in addresses]
+        return [*found, *filter(None, map(self._subnet6, found))]
+
     def check_nodes(self, names: Collection[str]) -> None:
         """Raise UsageError if ``publicIP`` names another node."""
         for name, _ in self.public_ips:

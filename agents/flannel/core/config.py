@@ -22,7 +22,7 @@ from podwire.emulator.net.addr import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.base.eras import FlannelBehavior
 
@@ -100,6 +100,16 @@ class NetworkConfig:
         """Return the configuration with another backend for both families."""
         ipv6 = self.ipv6 and self.ipv6.with_backend(backend)
         return replace(self, backend=replace(backend, version=self.network.version), ipv6=ipv6)
+
+    def with_networks(self, networks: Sequence[Prefix]) -> NetworkConfig:
+        """Return the configuration with other networks, and only the subnets that they contain."""
+        ipv6 = self.ipv6 and self.ipv6.with_networks(networks)
+        network = next((each for each in networks if each.version == self.network.version), None)
+        if network is None:
+            return replace(self, ipv6=ipv6)
+        first = max(self.subnet_min, network.network)
+        last = min(self.subnet_max, network.broadcast + 1 - self.subnet_size)
+        return replace(self, network=network, subnet_min=first, subnet_max=last, ipv6=ipv6)
 
     @property
     def subnet_size(self) -> int:

@@ -5,20 +5,25 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
+import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.cni.conf import default_conf
 from podwire.agents.cni.plugin import NodeCni
 from podwire.agents.cni.runtime import SandboxNetwork
 from podwire.agents.flannel.core.annotations import lease_annotations
+from podwire.agents.flannel.core.config import parse_network_config
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, parse_options
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.flannel.network import Flannel
+from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
+from podwire.emulator.base.errors import ExhaustedError, UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address, prefix_or_none
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
@@ -70,6 +75,7 @@ class FlannelNetwork(NodeNetwork):
         self._public_ip = dict(network.public_ips).get(machine.config.name, "")
         self._options = network.iface._replace(public_ip=self._public_ip)
         self._backend_type = network.backend
+        self._network = network
         # The addresses that this node's lease has had.
         self._public_ips = set(machine.config.machine.addresses)
         try:
@@ -87,7 +93,11 @@ class FlannelNetwork(NodeNetwork):
         self._written_at = 0
         self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
+        # The settings of the system pod.
         self._backend: BackendConfig | None = None
+        self._networks: tuple[Prefix, ...] = ()
+        self._ip_masq = True
+        self._notes: list[str] = []
         self._knowledge: Callable[[], list[Knowledge]] | None = None
 
     def _choose(
@@ -114,7 +124,10 @@ class FlannelNetwork(NodeNetwork):
         return next((each.ip for nic in nics for each in nic.addresses if each.ip > IP_MAX), 0)
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
-        """Take the options that select the interface."""
+        """Take ``--ip-masq`` and the options that select the interface."""
+        from podwire.agents.flannel.parts.system_pod import read_ip_masq
+
+        self._ip_masq = read_ip_masq(argv, env)
         self._options = self._read_options(argv, env)
 
     def _read_options(self, argv: Sequence[str], env: Mapping[str, str]) -> IfaceOptions:
@@ -122,9 +135,31 @@ class FlannelNetwork(NodeNetwork):
         return options._replace(public_ip=options.public_ip or self._public_ip)
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
-        """Take the backend from net-conf.json."""
+        """Take the backend and the networks from net-conf.json, and install cni-conf.json."""
+        from podwire.agents.flannel.parts.system_pod import CNI_FILE, FILE, UPSTREAM_NETWORK
+
         self._backend, ignored = self._read_backend(self._options, data)
+        self._networks = self._read_networks(data)
+        named, used = parse_network_config(data[FILE].encode()).network, self._network.pod_cidr
+        self._notes.clear()
+        if named == UPSTREAM_NETWORK and named not in (used, *self._networks):
+            self._notes.append(f"Using the cluster's default range {used} for Network {named}")
+        config, (path, usual) = self._machine.config, default_conf(legacy=False)
+        if CNI_FILE in data and not config.era.cni.has_legacy_config:
+            replace_file(config.root / path, data[CNI_FILE].encode(), mode=0o644)
+        elif data.get(CNI_FILE, usual) != usual:
+            ignored.append(f"{CNI_FILE} in this era")
         return ignored
+
+    def _read_networks(self, data: Mapping[str, str]) -> tuple[Prefix, ...]:
+        from podwire.agents.flannel.parts.system_pod import FILE, read_networks
+
+        config, network = self._machine.config, self._network
+        first = json.dumps(network.configuration).encode()
+        subnets = [*filter(None, map(prefix_or_none, self.pod_subnets()))]
+        subnets = subnets or network.reserved_subnets(config.machine.addresses)
+        installed, usual = parse_network_config(first), Prefix.parse(network.default_pod_cidr)
+        return read_networks(data[FILE], installed, config.kubernetes_name, subnets, usual)
 
     def _read_backend(
         self, options: IfaceOptions, data: Mapping[str, str]
@@ -144,13 +179,17 @@ class FlannelNetwork(NodeNetwork):
         self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
     ) -> Sequence[Misconfiguration]:
         """See ``NodeNetwork.check_pod``."""
+        from podwire.agents.flannel.parts.system_pod import read_ip_masq
+
+        read_ip_masq(argv, env)
         options = self._read_options(argv, env)
         backend, _ = self._read_backend(options, data)
+        self._read_networks(data)
         kind = self._backend_type if backend is None else backend.type
         return self._unworkable(self._choose(options, kind), is_direct=kind == "host-gw")
 
     def annotations(self) -> Mapping[str, str]:
-        """The public address and the backend of flanneld's lease."""
+        """The public address, the backend and the subnets of flanneld's lease."""
         return self._annotations
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
@@ -195,8 +234,9 @@ class FlannelNetwork(NodeNetwork):
         remedy = "Set network.backend to vxlan, or put all nodes in one subnet."
         return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)
 
-    def _note_lease(self, attrs: LeaseAttrs) -> None:
-        known, self._annotations = self._annotations, lease_annotations(attrs)
+    def _note_lease(self, attrs: LeaseAttrs, subnets: Sequence[Prefix]) -> None:
+        pod_cidrs = pod_cidr_annotation(subnets, self._network.ip_families)
+        known, self._annotations = self._annotations, lease_annotations(attrs) | pod_cidrs
         # The first lease is reported when the node becomes ready.
         if known and known != self._annotations:
             self._machine.annotations_changed()
@@ -250,7 +290,11 @@ class FlannelNetwork(NodeNetwork):
         await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)
 
     async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
-        flannel = dataclasses.replace(flannel, backend=self._backend)
+        flannel = dataclasses.replace(
+            flannel, backend=self._backend, networks=self._networks, ip_masq=self._ip_masq
+        )
+        for note in self._notes:
+            env.log.info("%s", note)
         backend = self._backend_type if self._backend is None else self._backend.type
         while True:
             try:
@@ -265,6 +309,10 @@ class FlannelNetwork(NodeNetwork):
                 await run_flannel(self._with_choice(flannel), env, self._machine.kernel)
             except LeaseRevokedError as error:
                 self._machine.env.log.error("flanneld exited: %s", error)
+            except ExhaustedError as error:
+                if not self._networks:
+                    raise
+                env.log.error("Error registering network: failed to acquire lease: %s", error)
             await asyncio.sleep(RESTART_S)
 
     def _with_choice(self, flannel: FlannelConfig) -> FlannelConfig:

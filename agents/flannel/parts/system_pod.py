@@ -1,10 +1,11 @@
-"""The DaemonSet kube-flannel-ds, and what flanneld takes from its net-conf.json."""
+"""The DaemonSet kube-flannel-ds, and what flanneld takes from its arguments and ConfigMap."""
 
 from __future__ import annotations
 
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.cni.conf import default_conf
 from podwire.agents.flannel.core.config import (
     SUPPORTED_BACKENDS,
     VXLAN_OVERHEAD,
@@ -14,15 +15,23 @@ from podwire.agents.flannel.core.config import (
 )
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod, changed_keys
+from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.flannel.core.config import BackendConfig, NetworkConfig
     from podwire.agents.flannel.core.iface_options import IfaceOptions
 
 FILE: Final = "net-conf.json"
+CNI_FILE: Final = "cni-conf.json"
+# Nodes have their podCIDR and annotations with or without the second one.
+_SWITCHES: Final = ("ip-masq", "kube-subnet-mgr")
+_MASQ_VARIABLE: Final = "FLANNELD_IP_MASQ"
+# The Network of upstream's manifest, which assumes the usual range of a cluster.
+UPSTREAM_NETWORK: Final = Prefix.parse("10.244.0.0/16")
 # By IP version: the least MTU of the family, and VXLAN's headers.
 MIN_MTU: Final = {4: 68 + VXLAN_OVERHEAD, 6: 1280 + VXLAN_OVERHEAD}
 _DEFAULTS: Final = {"enableipv4": True, "enableipv6": False, "enablenftables": False}
@@ -39,8 +48,9 @@ def system_pod(
         ("/opt/bin/flanneld",),
         (FLANNELD,),
         {"args": ["--ip-masq", *iface.args()]},
-        read_flags=FLAGS,
-        read_variables=VARIABLES,
+        read_flags=(*FLAGS, *_SWITCHES),
+        read_variables=(*VARIABLES, _MASQ_VARIABLE),
+        switches=_SWITCHES,
     )
     return SystemPod(
         "kube-flannel-ds",
@@ -49,12 +59,58 @@ def system_pod(
         (container,),
         namespace="kube-flannel",
         config_map="kube-flannel-cfg",
-        data={FILE: json.dumps(configuration, indent=2) + "\n"},
-        read_keys=(FILE,),
+        data={
+            CNI_FILE: default_conf(legacy=False)[1],
+            FILE: json.dumps(configuration, indent=2) + "\n",
+        },
+        read_keys=(FILE, CNI_FILE),
         mount_path="/etc/kube-flannel",
         host_paths={"run": "/run/flannel"},
         skipped=("install-cni-plugin", "install-cni"),
     )
+
+
+def read_ip_masq(argv: Sequence[str], env: Mapping[str, str]) -> bool:
+    """Return the value of ``--ip-masq``, or else of its variable; raises ConfigError."""
+    text = env.get(_MASQ_VARIABLE) or "false"
+    for word in argv:
+        flag, has_value, value = word.lstrip("-").partition("=")
+        if word.startswith("-") and flag == "ip-masq":
+            text = value if has_value else "true"
+    if (is_on := parse_bool(text)) is None:
+        raise ConfigError(f'invalid boolean value "{text}" for -ip-masq: parse error')
+    return is_on
+
+
+def read_networks(
+    text: str, installed: NetworkConfig, node: str, subnets: Sequence[Prefix], usual: Prefix
+) -> tuple[Prefix, ...]:
+    """Return the edited networks of a valid net-conf.json; raises ConfigError.
+
+    ``subnets`` are those that the node has.  In a cluster with the range ``usual``, upstream's
+    Network means that range.
+    """
+    edited = {
+        each.network.version: each.network for each in parse_network_config(text.encode()).families
+    }
+    if edited.get(4) == UPSTREAM_NETWORK and installed.network == usual:
+        del edited[4]
+    ranges = [each.network for each in installed.families]
+    networks = tuple(edited[x.version] for x in ranges if edited.get(x.version, x) != x)
+    failed = "Error registering network: failed to acquire lease"
+    for network in networks:
+        for subnet in subnets:
+            if subnet.version == network.version and not network.covers(subnet):
+                field = "PodCIDR" if subnet.version == 4 else "IPv6 PodCIDR"
+                raise ConfigError(
+                    f'{failed}: subnet "{network}" specified in the flannel net config doesn\'t '
+                    f'contain "{subnet}" {field} of the "{node}" node'
+                )
+    if any(
+        each.subnet_min > each.subnet_max for each in installed.with_networks(networks).families
+    ):
+        raise ConfigError(f'{failed}: node "{node}" pod cidr not assigned')
+    return networks
 
 
 def read_backend(
@@ -73,6 +129,7 @@ def read_backend(
     before, after = json.loads(first[FILE]), json.loads(data[FILE])
     backend, unchanged = config.backend, _same_in_effect(first[FILE], config)
     edits = changed_keys(_DEFAULTS | folded(before), _DEFAULTS | folded(after))
+    unchanged |= {"network", "ipv6network"} & folded(before).keys()  # see ``read_networks``
     changed = [key for key in edits if key not in unchanged]
     names = {key.lower(): key for key in (*before, *after)}
     ignored = [f"{names[key]} in {FILE}" for key in changed if key != "backend"]
@@ -98,7 +155,7 @@ def _same_in_effect(first: str, config: NetworkConfig) -> set[str]:
         installed = parse_network_config(first.encode())
     except ConfigError:  # valid only by the rules of an earlier era
         return set()
-    fields = ("network", "subnet_len", "subnet_min", "subnet_max")
+    fields = ("subnet_len", "subnet_min", "subnet_max")
     return {
         label + name.replace("_", "")
         for label, old, new in (("", installed, config), ("ipv6", installed.ipv6, config.ipv6))

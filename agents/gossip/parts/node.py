@@ -42,6 +42,7 @@ from podwire.agents.gossip.parts.reports import STATES
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.agents.gossip.parts.subnets import OwnSubnets
 from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
+from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
@@ -337,6 +338,14 @@ class GossipNode(NodeNetwork):
             self._member.set_meta(meta)
             self._daemon.update()
         self._update_soon()
+        # The first subnet is reported when the node becomes ready.
+        if self._subnets.current[:1] not in ((), subnets[:1]):
+            self._machine.annotations_changed()
+
+    def annotations(self) -> dict[str, str]:
+        """The node's first subnet, for ``spec.podCIDRs``."""
+        subnets = self._dataplane.in_use(self._subnets.current)
+        return pod_cidr_annotation(subnets, self._network.ip_families)
 
     # -- members -----------------------------------------------------------------------------------
 

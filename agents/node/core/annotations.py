@@ -1,16 +1,16 @@
-"""The annotations that describe a Node's network to clients of the Kubernetes API.
-
-Upstream's ``spec.podCIDR`` is not used: it is immutable, and other components would act on it.
-"""
+"""The annotations that describe a Node's network to clients of the Kubernetes API."""
 
 from __future__ import annotations
 
 import json
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.kube.apimachinery.kinds.core.node import POD_CIDRS
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.faults import Impairment
 
 # The subnets of the node's pods, with commas between them.
@@ -19,6 +19,13 @@ POD_SUBNETS: Final = "podwire.dev/pod-subnets"
 # {"172.17.4.201": {"fault": "node-0 ↔ node-1 is cut …", "loss": 100, "via": "172.17.4.203"}}.
 # ``loss`` is in percent, ``via`` is the node that passes packets on.
 LINKS: Final = "podwire.dev/links"
+
+
+def pod_cidr_annotation(subnets: Iterable[Prefix], families: Iterable[int]) -> dict[str, str]:
+    """Return the annotation that sets ``spec.podCIDRs`` to the first subnet of each family."""
+    first = {each.version: each for each in reversed([*subnets])}
+    text = ",".join(str(first[version]) for version in families if version in first)
+    return {POD_CIDRS: text} if text else {}
 
 
 def network_annotations(

@@ -30,8 +30,8 @@ class SystemContainer:
     """A container, and the node's units that run while it does.
 
     It exits if its only unit crashes; several units have a supervisor, like runit in calico-node.
-    ``fields`` are further fields of the container's spec.  Edits of ``read_flags``, which are
-    options with a value, and of the environment's ``read_variables`` have their effect.
+    ``fields`` are further fields of the container's spec.  Edits of ``read_flags`` and of the
+    environment's ``read_variables`` have their effect.  Except for ``switches``, flags have values.
     """
 
     name: str
@@ -41,6 +41,7 @@ class SystemContainer:
     fields: Mapping[str, Any] = field(default_factory=dict)
     read_flags: tuple[str, ...] = ()
     read_variables: tuple[str, ...] = ()
+    switches: tuple[str, ...] = ()
 
     def fixed_words(self, words: Sequence[str]) -> list[str]:
         """Return a command line without ``read_flags`` and their values."""
@@ -49,7 +50,7 @@ class SystemContainer:
             flag, has_value, _ = word.lstrip("-").partition("=")
             if not (word.startswith("-") and flag in self.read_flags):
                 found.append(word)
-            elif not has_value:
+            elif not has_value and flag not in self.switches:
                 next(rest, None)
         return found
 

@@ -9,6 +9,7 @@ const SUBNETS = "podwire.dev/pod-subnets";
 /** The row of a node; `pods` are all pods of the cluster. */
 export function nodeRow(node, podCounts) {
   const { metadata, spec = {}, status = {} } = node;
+  const reported = (metadata.annotations?.[SUBNETS] ?? "").split(",").filter(Boolean);
   const assigned = spec.podCIDRs ?? (spec.podCIDR ? [spec.podCIDR] : []);
   const addresses = (status.addresses ?? [])
     .filter(({ type }) => type === "InternalIP")
@@ -18,9 +19,7 @@ export function nodeRow(node, podCounts) {
     status: nodeStatus(node),
     address: addresses[0] ?? "",
     addresses,
-    subnets: assigned.length
-      ? assigned
-      : (metadata.annotations?.[SUBNETS] ?? "").split(",").filter(Boolean),
+    subnets: reported.length ? reported : assigned,
     host: metadata.annotations?.[UNDERLAY] ?? "",
     pods: podCounts.get(metadata.name) ?? 0,
     version: status.nodeInfo?.kubeletVersion ?? "",

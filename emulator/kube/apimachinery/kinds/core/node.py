@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE_PREFIX: Final = "node-role.kubernetes.io/"
+# The annotation from which the API server sets ``spec.podCIDRs``, with commas between the subnets.
+POD_CIDRS: Final = "podwire.dev/pod-cidrs"
 
 
 def _set_defaults(obj: Object) -> None:
@@ -38,13 +40,18 @@ def _validate(obj: Object) -> list[FieldError]:
             text = "taints must be unique by key and effect pair"
             twice = fe.duplicate(where, fe.Text("core.Taint{...}"))
             out.append(twice._replace(detail=text))
-    cidrs = items(obj, "spec", "podCIDRs")
+    return out + validate_cidrs("spec.podCIDRs", items(obj, "spec", "podCIDRs"))
+
+
+def validate_cidrs(where: str, cidrs: list[Any]) -> list[FieldError]:
+    """Check the pod subnets of a Node, which are in the field ``where``."""
+    out: list[FieldError] = []
     for i, cidr in enumerate(cidrs):
-        if prefix_or_none(str(cidr)) is None:
-            out.append(fe.invalid(f"spec.podCIDRs[{i}]", cidr, fe.NOT_A_CIDR))
+        if "/" not in str(cidr) or prefix_or_none(str(cidr)) is None:
+            out.append(fe.invalid(f"{where}[{i}]", cidr, fe.NOT_A_CIDR))
     if len({":" in str(cidr) for cidr in cidrs}) < len(cidrs):
         text = "may specify no more than one CIDR for each IP family"
-        out.append(fe.invalid("spec.podCIDRs", fe.as_json(cidrs), text))
+        out.append(fe.invalid(where, fe.as_json(cidrs), text))
     return out
 
 
