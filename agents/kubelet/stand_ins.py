@@ -50,13 +50,13 @@ def stand_in(pod: PodSpec, spec: ContainerSpec, cause: str) -> tuple[PulledImage
         programs={"stand-in": program},
         files=ETC_FILES,
     )
-    pulled = PulledImage(Reference.parse(spec.image), STAND_IN_DIGEST, image)
+    pulled = PulledImage(Reference.parse(spec.image), STAND_IN_DIGEST, image, is_placeholder=True)
     return pulled, f"{text}. Cause: {cause}"
 
 
 def as_run(spec: ContainerSpec, pulled: PulledImage) -> ContainerSpec:
-    """Return the spec without what needs the original image, if ``pulled`` is a stand-in."""
-    if pulled.image_id != STAND_IN_DIGEST:
+    """Return the spec without what needs the original image, if ``pulled`` is a placeholder."""
+    if not pulled.is_placeholder:
         return spec
     return spec._replace(
         command=(),

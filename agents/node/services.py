@@ -8,6 +8,7 @@ import dataclasses
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents import networks
 from podwire.agents.cni.portmap import WithHostPorts
 from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric
 
+    from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubeproxy.proxier import Proxier
     from podwire.agents.metallb.daemon import BgpSpeaker
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.workloads.image import PulledImage
 
     RunNetwork = Callable[[DaemonEnv], Coroutine[Any, Any, None]]
 
@@ -337,9 +340,9 @@ class Services:
             self.host_namespaces,
             self.faults,
         )
-        kubelet = dataclasses.replace(kubelet, node_metrics=self._metrics)
-        if self.system_pods is not None:
-            kubelet = dataclasses.replace(kubelet, system_image=self.system_pods.image_of)
+        kubelet = dataclasses.replace(
+            kubelet, node_metrics=self._metrics, system_image=self._system_image
+        )
         # The containers are tasks of the kubelet, so a fault only closes its gate.
         env = self.units[KUBELET].attach(self._daemon_env("kubelet"))
         await self.faults.programs.until_startable(KUBELET, env.on_ready)
@@ -353,6 +356,16 @@ class Services:
             on_created=self._set_kubelet,
             processes=self.processes,
         )
+
+    def _system_image(self, pod: PodSpec, spec: ContainerSpec) -> PulledImage | None:
+        """Return the image of a system container, or the placeholder for a network's image."""
+        if self.system_pods is not None and (own := self.system_pods.image_of(pod, spec)):
+            return own
+        if (installed := networks.of_image(spec.image)) not in networks.NAMES:
+            return None
+        from podwire.agents.node.system_pods.placeholders import placeholder
+
+        return placeholder(self, installed, pod, spec)
 
     def _set_proxier(self, proxier: Proxier) -> None:
         self.proxiers[proxier.version] = proxier

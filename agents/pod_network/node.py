@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.shell.context import Command
+    from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.etcd.client import EtcdClient
 
 # Returns the environment of the daemon or controller with this name.  The node or control plane is
@@ -192,6 +193,12 @@ class NodeNetwork:
     def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
         """Return the commands in ``Network.system_pod``; ``unit`` finds a daemon's state."""
         return self.commands
+
+    def pod_server(
+        self, ctx: ContainerContext, unit: Callable[[str], Unit]
+    ) -> AbstractAsyncContextManager[None]:
+        """Return a context that serves the first container's probes; UsageError makes it fail."""
+        return contextlib.nullcontext()
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """Called when other nodes are added, change their addresses (``up``) or are removed."""

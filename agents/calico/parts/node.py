@@ -408,11 +408,10 @@ class CalicoNetwork(NodeNetwork):
         return [*wrong_interface_of(self._config, address.ip)]
 
     def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
-        """The node's commands, and ``calico-node``."""
-        from podwire.agents.calico.parts.system_pod import calico_node_command
+        """The node's commands, and those of the probes."""
+        from podwire.agents.calico.parts.system_pod import probe_commands
 
-        probe = calico_node_command(unit, self._birds, self._programmed.is_set)
-        return {**self.commands, "calico-node": probe}
+        return {**self.commands, **probe_commands(unit, self._birds, self._programmed.is_set)}
 
     def annotations(self) -> Mapping[str, str]:
         """The addresses of Calico's Node, from when pods can start: one write reports both."""

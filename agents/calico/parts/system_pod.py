@@ -27,8 +27,8 @@ MTU_RANGE: Final = range(68, 65536)
 # For this long after BIRD's start, all sessions must be established; later one is enough.
 THRESHOLD_S: Final = 30.0
 CALICO_NODE: Final = Syntax(
-    "bird-ready bird6-ready felix-ready bird-live bird6-live felix-live",
-    missing="threshold-time felix confd startup shutdown init v show-status "
+    "bird-ready bird6-ready felix-ready bird-live bird6-live felix-live shutdown",
+    missing="threshold-time felix confd startup init v show-status "
     "allocate-tunnel-addrs monitor-addresses monitor-token status-reporter bpf best-effort",
     most=0,
 )
@@ -87,10 +87,10 @@ def read_mtu(data: Mapping[str, str], families: Collection[int]) -> int:
     return mtu
 
 
-def calico_node_command(
+def probe_commands(
     unit: Callable[[str], Unit], birds: Mapping[int, NodeBird], is_programmed: Callable[[], bool]
-) -> Command:
-    """Return ``calico-node``, for the health checks of its container."""
+) -> dict[str, Command]:
+    """Return ``calico-node`` and its successor ``calico``, for the container's probes and hook."""
 
     def problem(check: str, now: float) -> str:
         if check.startswith("felix"):
@@ -116,7 +116,10 @@ def calico_node_command(
         # Go's flags have one dash or two.
         words = [f"-{word}" if word[:1] == "-" and word[:2] != "--" else word for word in argv]
         checks = sorted(CALICO_NODE.parse(words).flags, reverse=True)
-        if not checks:
+        if checks == ["shutdown"]:
+            ctx.err("calico/node: nothing to do: the daemons stop with their container\n")
+            return 0
+        if not checks or "shutdown" in checks:
             raise OptionError(
                 "only -felix-ready, -bird-ready, -felix-live and -bird-live are emulated, and "
                 "the same for bird6"
@@ -127,6 +130,16 @@ def calico_node_command(
                 return 1
         return 0
 
-    return Command(
-        run, usage="calico-node [-felix-ready] [-bird[6]-ready] [-felix-live] [-bird[6]-live]"
-    )
+    async def run_component(ctx: ShellContext, argv: list[str]) -> int:
+        match argv[1:]:
+            case ["component", "node", "health", *flags]:
+                return await run(ctx, [argv[0], *flags])
+            case ["component", "node", "shutdown"]:
+                return await run(ctx, [argv[0], "--shutdown"])
+        raise OptionError("only 'component node health' and 'component node shutdown' are emulated")
+
+    checks = "[--felix-ready] [--bird[6]-ready] [--felix-live] [--bird[6]-live]"
+    return {
+        "calico-node": Command(run, usage=f"calico-node {checks.replace('--', '-')}"),
+        "calico": Command(run_component, usage=f"calico component node health {checks}"),
+    }

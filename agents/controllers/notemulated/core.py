@@ -24,6 +24,7 @@ from podwire.emulator.userland.ingress.core.settings import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
 
+    from podwire.agents.pod_network.installations import Running
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
@@ -112,6 +113,7 @@ def findings(
     own_groups: Collection[str] = (),
     has_routers: bool = True,
     has_ipv6: bool = False,
+    running: Running | None = None,
 ) -> tuple[str, ...]:
     """Return one line for each part of an object that has no effect.
 
@@ -129,6 +131,11 @@ def findings(
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()
     if kind == "ConfigMap" and not group and name_of(obj).endswith(CONFIG_MAP):
         return tuple(config_map_warnings(obj.get("data") or {}))
+    idle = running.reasons(obj) if running and (group, kind) == ("apps", "DaemonSet") else ()
+    return (*(f"{each.cause} {each.remedy}" for each in idle), *_of_metadata(network, kind, obj))
+
+
+def _of_metadata(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
     holder: Any = obj
     if kind in _POD_TEMPLATES:
         for step in _POD_TEMPLATES[kind]:

@@ -29,6 +29,7 @@ from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.iface_options import IfaceOptions
@@ -36,10 +37,12 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.family import Knowledge
     from podwire.agents.flannel.parts.interface import Choice
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.userland.workloads.context import ContainerContext
 
 SUBNET_FILE: Final = "run/flannel/subnet.env"
 # The options of CoreOS' flanneld unit.
@@ -99,6 +102,8 @@ class FlannelNetwork(NodeNetwork):
         self._ip_masq = True
         self._notes: list[str] = []
         self._knowledge: Callable[[], list[Knowledge]] | None = None
+        # The running flanneld has written the subnet file and its rules.
+        self._is_ready = False
 
     def _choose(
         self, options: IfaceOptions, backend: str, log: Callable[[str], None] = lambda line: None
@@ -131,6 +136,9 @@ class FlannelNetwork(NodeNetwork):
         self._options = self._read_options(argv, env)
 
     def _read_options(self, argv: Sequence[str], env: Mapping[str, str]) -> IfaceOptions:
+        from podwire.agents.flannel.parts.health import health_address
+
+        health_address(argv, env)
         options = parse_options(argv, env)
         return options._replace(public_ip=options.public_ip or self._public_ip)
 
@@ -188,6 +196,14 @@ class FlannelNetwork(NodeNetwork):
         kind = self._backend_type if backend is None else backend.type
         return self._unworkable(self._choose(options, kind), is_direct=kind == "host-gw")
 
+    def pod_server(
+        self, ctx: ContainerContext, unit: Callable[[str], Unit]
+    ) -> AbstractAsyncContextManager[None]:
+        """Serve ``/healthz`` and ``/readyz``."""
+        from podwire.agents.flannel.parts.health import health_server
+
+        return health_server(ctx, unit(FLANNELD).gate, lambda: self._is_ready)
+
     def annotations(self) -> Mapping[str, str]:
         """The public address, the backend and the subnets of flanneld's lease."""
         return self._annotations
@@ -242,7 +258,7 @@ class FlannelNetwork(NodeNetwork):
             self._machine.annotations_changed()
 
     def _note_running(self, knowledge: Callable[[], list[Knowledge]]) -> None:
-        self._knowledge = knowledge
+        self._knowledge, self._is_ready = knowledge, True
 
     def wants(self) -> Sequence[Wants]:
         """Those of flanneld and of the bridge plugin."""
@@ -313,6 +329,8 @@ class FlannelNetwork(NodeNetwork):
                 if not self._networks:
                     raise
                 env.log.error("Error registering network: failed to acquire lease: %s", error)
+            finally:
+                self._is_ready = False
             await asyncio.sleep(RESTART_S)
 
     def _with_choice(self, flannel: FlannelConfig) -> FlannelConfig:

@@ -48,8 +48,8 @@ def system_pod(
         ("/opt/bin/flanneld",),
         (FLANNELD,),
         {"args": ["--ip-masq", *iface.args()]},
-        read_flags=(*FLAGS, *_SWITCHES),
-        read_variables=(*VARIABLES, _MASQ_VARIABLE),
+        read_flags=(*FLAGS, *_SWITCHES, "healthz-port", "healthz-ip"),
+        read_variables=(*VARIABLES, _MASQ_VARIABLE, "FLANNELD_HEALTHZ_PORT", "FLANNELD_HEALTHZ_IP"),
         switches=_SWITCHES,
     )
     return SystemPod(

@@ -4,19 +4,60 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.oci.core.references import Reference
+from podwire.emulator.userland.shell.run import base_name
 from podwire.emulator.userland.workloads.context import EXIT_SIGKILL
+from podwire.emulator.userland.workloads.image import ETC_FILES, Image, PulledImage
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
+    from contextlib import AbstractAsyncContextManager
 
+    from podwire.agents.kubelet.container import Container
+    from podwire.agents.kubelet.core.spec import ContainerSpec
     from podwire.agents.node.program_faults import ProgramFaults
     from podwire.agents.node.units.unit import Unit
-    from podwire.emulator.userland.workloads.context import ContainerContext
+    from podwire.emulator.userland.shell.context import Command
+    from podwire.emulator.userland.workloads.context import ContainerContext, Program
 
 EXIT_INVALID: Final = 1
+# The node's commands that the images have in addition to those of any Linux.
+TOOLS: Final = (
+    *("iptables", "iptables-save", "iptables-restore", "nft", "ipset", "conntrack"),
+    *("ip6tables", "ip6tables-save", "ip6tables-restore"),
+    *("ip", "bridge", "ss", "sysctl", "curl", "ping"),
+)
+
+
+def pulled_image(
+    spec: ContainerSpec, program: Program, commands: Mapping[str, Command], user: str = ""
+) -> PulledImage | None:
+    """Return an image in which a container's command is ``program``; None for an invalid name."""
+    command = spec.command[0] if spec.command else spec.name
+    image = Image(
+        (spec.image,),
+        size_bytes=0,
+        entrypoint=(command,),
+        user=user,
+        style="gnu",
+        programs={base_name(command): program},
+        commands=commands,
+        files=ETC_FILES,
+    )
+    with contextlib.suppress(UsageError):  # the kubelet reports the invalid name
+        digest = hashlib.sha256(spec.image.encode()).hexdigest()
+        return PulledImage(Reference.parse(spec.image), f"sha256:{digest}", image)
+    return None
+
+
+def warn(container: Container, ctx: ContainerContext, text: str) -> None:
+    """Write a text to the container's log, and as an Event."""
+    ctx.print_error(text)
+    container.warn(text)
 
 
 class DaemonContainer:
@@ -40,16 +81,25 @@ class DaemonContainer:
         for unit in self._units:
             self._programs.hold(unit.name, is_held=is_held)
 
-    async def run(self, ctx: ContainerContext, configure: Callable[[], None]) -> int:
-        """Run the daemons until the container ends; ``configure`` may raise PodwireError."""
+    async def run(
+        self,
+        ctx: ContainerContext,
+        configure: Callable[[], None],
+        server: AbstractAsyncContextManager[None],
+    ) -> int:
+        """Run the daemons and their health ``server`` until the container ends.
+
+        A PodwireError from ``configure`` or ``server`` makes the container fail.
+        """
         self._current = ctx
         self._set_held(is_held=True)
-        try:
-            configure()
-        except PodwireError as error:
-            ctx.print_error(str(error))
-            return EXIT_INVALID
-        with contextlib.ExitStack() as stack:
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                configure()
+                await stack.enter_async_context(server)
+            except PodwireError as error:
+                ctx.print_error(str(error))
+                return EXIT_INVALID
             for unit in self._units:
                 stack.enter_context(self._copying_log(unit, ctx))
             self._set_held(is_held=False)

@@ -4,25 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import functools
-import hashlib
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubeproxy.configuration import FILE, read_configuration
 from podwire.agents.kubeproxy.other_mode import remove_other_mode
-from podwire.agents.node.system_pods.container import DaemonContainer
+from podwire.agents.node.system_pods.container import TOOLS, DaemonContainer, pulled_image, warn
 from podwire.agents.node.system_pods.kube_proxy import system_pods
 from podwire.agents.node.system_pods.manifests import Settings
 from podwire.agents.node.system_pods.startup import find_worker, until_settled, until_started
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
-from podwire.emulator.userland.shell.run import base_name
-from podwire.emulator.userland.workloads.image import ETC_FILES, Image, PulledImage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
@@ -36,13 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.workloads.context import ContainerContext
-
-# The node's commands that the images have in addition to those of any Linux.
-TOOLS: Final = (
-    *("iptables", "iptables-save", "iptables-restore", "nft", "ipset", "conntrack"),
-    *("ip6tables", "ip6tables-save", "ip6tables-restore"),
-    *("ip", "bridge", "ss", "sysctl", "curl", "ping"),
-)
+    from podwire.emulator.userland.workloads.image import PulledImage
 
 
 class Start(NamedTuple):
@@ -140,28 +130,15 @@ class SystemPods:
             program = functools.partial(self._skip, spec.name, pod)
         else:
             return None
-        command = spec.command[0] if spec.command else spec.name
-        image = Image(
-            (spec.image,),
-            size_bytes=0,
-            entrypoint=(command,),
-            style="gnu",
-            programs={base_name(command): program},
-            files=ETC_FILES,
-        )
-        if system.name != KUBE_PROXY:
-            commands = self._network.pod_commands(self._programs.unit)
-            image = dataclasses.replace(image, commands=commands)
-        with contextlib.suppress(UsageError):  # the kubelet reports the invalid name
-            digest = hashlib.sha256(spec.image.encode()).hexdigest()
-            return PulledImage(Reference.parse(spec.image), f"sha256:{digest}", image)
-        return None
+        is_proxy = system.name == KUBE_PROXY
+        commands = {} if is_proxy else self._network.pod_commands(self._programs.unit)
+        return pulled_image(spec, program, commands)
 
     def _container(self, pod: PodSpec, name: str) -> Container:
         return self._kubelet.workers[f"{pod.namespace}/{pod.name}"].containers[name]
 
     async def _skip(self, name: str, pod: PodSpec, ctx: ContainerContext) -> int:
-        _warn(self._container(pod, name), ctx, "this init container is not emulated: it is skipped")
+        warn(self._container(pod, name), ctx, "this init container is not emulated: it is skipped")
         return 0
 
     async def _run(
@@ -186,9 +163,12 @@ class SystemPods:
                 ignored += self._configure(system, Start(pod, settings))
             if ignored:
                 text = f"changing these is not emulated and has no effect: {'; '.join(ignored)}"
-                _warn(container, ctx, text)
+                warn(container, ctx, text)
 
-        return await self._containers[own.name].run(ctx, configure)
+        server: AbstractAsyncContextManager[None] = contextlib.nullcontext()
+        if system.name != KUBE_PROXY and own is system.containers[0]:
+            server = self._network.pod_server(ctx, self._programs.unit)
+        return await self._containers[own.name].run(ctx, configure, server)
 
     def _configure(self, system: SystemPod, start: Start) -> Sequence[str]:
         """Apply a pod's settings, and return those without effect."""
@@ -249,8 +229,3 @@ class SystemPods:
             with contextlib.suppress(UsageError):
                 nodes, _ = self._read_proxies(edit.reverted)
                 yield from ((edit, each) for each in nodes if each.version == version)
-
-
-def _warn(container: Container, ctx: ContainerContext, text: str) -> None:
-    ctx.print_error(text)
-    container.warn(text)

@@ -106,11 +106,12 @@ def controlplane_config(
 ) -> ControlPlaneConfig:
     from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, UserInfo
     from podwire.agents.controllers.notemulated.core import findings
+    from podwire.agents.pod_network.installations import Running
     from podwire.emulator.cluster.components.control_plane_lock import holder_of
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.components.first_objects import first_objects
 
-    network = plan.spec.network.control_plane()
+    network, system_pods = plan.spec.network.control_plane(), _system_pods(plan)
     tokens = {user.token: UserInfo(user.name, user.groups) for user in credentials.users.values()}
     if plan.spec.rbac:
         # A node that runs alone, without the cluster file, does not know of RBAC: all its programs
@@ -154,6 +155,7 @@ def controlplane_config(
             },
             has_routers=has_routers,
             has_ipv6=6 in plan.spec.families,
+            running=Running(plan.spec.network.name, [(x.namespace, x.name) for x in system_pods]),
         ),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
@@ -173,7 +175,7 @@ def controlplane_config(
         str(credentials.ca),
         str(credentials.ca.with_suffix(".key")),
         plan.spec.addons,
-        _system_pods(plan),
+        system_pods,
         kubeconfig(plan, credentials, ADMIN),
         holder=holder_of(plan),
         balancer_mode=plan.spec.balancer_mode,

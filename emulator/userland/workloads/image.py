@@ -124,11 +124,15 @@ class Image:
 
 
 class PulledImage(NamedTuple):
-    """An image as it was pulled, by a certain name and tag."""
+    """An image as it was pulled, by a certain name and tag.
+
+    The container of a placeholder runs without its command, probes and lifecycle hooks.
+    """
 
     reference: Reference
     image_id: str
     image: Image
+    is_placeholder: bool = False
 
     @property
     def repo_digest(self) -> str:

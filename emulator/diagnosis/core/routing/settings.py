@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.pod_network.installations import without_effect
 from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
@@ -81,15 +82,12 @@ def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
 
 
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a note for each system pod that started before its ConfigMap was changed."""
-    for node in evidence.nodes.values():
-        for each in node.get("system_pods", ()):
-            if each["unapplied"]:
-                cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
-                remedy = with_commands("To apply the change, restart them", [each["restart"]])
-                about = Subject("DaemonSet", each["name"], each["namespace"])
-                kind = FindingKind.SETTING_NOT_APPLIED
-                yield Finding(kind, Depth.CONFIGURATION, cause, remedy, about, is_note=True)
+    """Yield a note for each manifest of a network, or edit of a system pod, without effect."""
+    states = [each for node in evidence.nodes.values() for each in node.get("system_pods", ())]
+    for each in without_effect(evidence.network, evidence.all("DaemonSet"), states):
+        kind, remedy = FindingKind.of(each.kind), with_commands(each.remedy, each.commands)
+        about = Subject(*each.subject or ("Network", evidence.network))
+        yield Finding(kind, Depth.CONFIGURATION, each.cause, remedy, about, is_note=True)
 
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:

@@ -1,0 +1,70 @@
+"""Explains what a pod network's upstream manifest does in a cluster, whose network is built in.
+
+The API server's warning, the Event of a placeholder and the note of diagnosis share these texts.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.agents import networks
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Sequence
+
+    from podwire.emulator.host.control.node_state import SystemPodState
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+IDLE: Final = "network-idle"
+NOT_APPLIED: Final = "setting-not-applied"
+
+
+class Running(NamedTuple):
+    """A cluster's network; ``system_pods`` has the namespace and name of each such DaemonSet."""
+
+    network: str
+    system_pods: Collection[tuple[str, str]] = ()
+
+    def explain(self, installed: str) -> tuple[str, str]:
+        """Return why a network's pods that are not system pods have no effect, and the remedy."""
+        if installed != self.network:
+            cause = f"{installed} is idle, because this cluster runs the built-in {self.network}"
+            if installed not in networks.NAMES:
+                return cause, f"Podwire does not emulate {installed}; delete its manifest"
+            kind = networks.KIND_OPTIONS.get(installed)
+            remedy = f"To use {installed}, create the cluster with --network {installed}"
+            return cause, f"{remedy} --system-pods" + (f", or {kind}" if kind else "")
+        cause = f"the built-in {installed} already runs and does not follow this manifest"
+        if self.system_pods:
+            namespace, name = [*self.system_pods][-1]
+            return cause, f"To configure {installed}, edit DaemonSet {namespace}/{name}"
+        return cause, f"To run {installed} in these pods, create the cluster with --system-pods"
+
+    def reasons(self, daemon_set: Object) -> Iterator[Reason]:
+        """Yield a reason for each network that a DaemonSet installs without effect."""
+        namespace, name = namespace_of(daemon_set), name_of(daemon_set)
+        if (namespace, name) in self.system_pods:
+            return
+        containers = items(daemon_set, "spec", "template", "spec", "containers")
+        found = (networks.of_image(str(each.get("image"))) for each in containers)
+        for installed in filter(None, dict.fromkeys(found)):
+            clause, remedy = self.explain(installed)
+            cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
+            kind = NOT_APPLIED if installed == self.network else IDLE
+            yield Reason(kind, cause, remedy, subject=("DaemonSet", name, namespace))
+
+
+def without_effect(
+    network: str, daemon_sets: Iterable[Object], states: Sequence[SystemPodState]
+) -> Iterator[Reason]:
+    """Yield the manifests and the edits of system pods' ConfigMaps that no daemon has applied."""
+    running = Running(network, dict.fromkeys((each["namespace"], each["name"]) for each in states))
+    for daemon_set in daemon_sets:
+        yield from running.reasons(daemon_set)
+    for each in (each for each in states if each["unapplied"]):
+        cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
+        remedy = "To apply the change, restart them"
+        subject = "DaemonSet", each["name"], each["namespace"]
+        yield Reason(NOT_APPLIED, cause, remedy, [each["restart"]], subject=subject)
