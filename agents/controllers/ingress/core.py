@@ -33,7 +33,12 @@ CONTROLLER: Final = "k8s.io/ingress-nginx"
 CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 # Both are served by the same controller; the first is the default one.
 CLASSES: Final = ("podwire", "nginx")
-_LABELS: Final = {"app.kubernetes.io/name": NAME, "app.kubernetes.io/component": "controller"}
+# The selector of upstream's Deployment: it is immutable, and the manifest may be applied later.
+_LABELS: Final = {
+    "app.kubernetes.io/name": NAME,
+    "app.kubernetes.io/instance": NAME,
+    "app.kubernetes.io/component": "controller",
+}
 
 
 def ingress_classes() -> list[Create]:

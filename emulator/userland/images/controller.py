@@ -20,8 +20,14 @@ if TYPE_CHECKING:
 LATEST: Final = "1.13.0"
 _FLAGS: Final = (
     "controller-class= ingress-class= publish-service= publish-status-address= "
-    "configmap= watch-ingress-without-class"
+    "configmap= watch-ingress-without-class validating-webhook= "
+    "validating-webhook-certificate= validating-webhook-key="
 )
+
+
+async def _pre_stop(ctx: ContainerContext) -> int:
+    """Leave the graceful shutdown to the kubelet's SIGTERM, which follows this hook."""
+    return 0
 
 
 def _at_tag(image: Image, tag: str) -> Image:
@@ -32,7 +38,11 @@ def _at_tag(image: Image, tag: str) -> Image:
 
         return await run_controller(ctx, version)
 
-    return replace(image, programs={"nginx-ingress-controller": checked(controller, _FLAGS)})
+    programs = {
+        "nginx-ingress-controller": checked(controller, _FLAGS),
+        "wait-shutdown": checked(_pre_stop),
+    }
+    return replace(image, programs=programs)
 
 
 IMAGE: Final = Image(

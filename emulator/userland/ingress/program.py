@@ -8,12 +8,13 @@ import logging
 import ssl
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.meta import is_deleting, key_of
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     ENDPOINTSLICES,
@@ -22,6 +23,7 @@ from podwire.emulator.kube.client.resource import (
     SECRETS,
     SERVICES,
 )
+from podwire.emulator.userland.ingress.core.admission import objections
 from podwire.emulator.userland.ingress.core.rules import (
     ANNOTATIONS,
     BY_SERVICE,
@@ -39,6 +41,7 @@ from podwire.emulator.userland.ingress.core.template import (
     FAKE_CERTIFICATE,
     configuration,
 )
+from podwire.emulator.userland.ingress.webhook import webhook
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.programs import CONFIG, Master
@@ -69,10 +72,10 @@ RETRY_S: Final = 5.0
 class IngressController:
     """One run of the program."""
 
-    def __init__(self, ctx: ContainerContext, client: RestClient, version: str) -> None:
+    def __init__(self, ctx: ContainerContext, client: RestClient, release: str) -> None:
         self._ctx = ctx
         self._client = client
-        self._version = version
+        self._release = release
         self._controller = flag_value(ctx.argv, "controller-class", CONTROLLER)
         self._class_name = flag_value(ctx.argv, "ingress-class", "nginx")
         self._published = flag_value(ctx.argv, "publish-service", "")
@@ -111,8 +114,21 @@ class IngressController:
 
     async def run(self) -> int:
         """Serve until stopped."""
-        master = Master(self._ctx, self._version, CONFIG, "")
-        return await serve_and_follow(master, self._informers, self._write, self._obey)
+        master = Master(self._ctx, NGINX_VERSION, CONFIG, "")
+        try:
+            async with webhook(self._ctx, self._objection):
+                return await serve_and_follow(master, self._informers, self._write, self._obey)
+        except UsageError as error:
+            self._ctx.print_error(str(error))
+            return 1
+
+    async def _objection(self, ingress: Object) -> str:
+        """Return why the admission webhook rejects an Ingress, or ""."""
+        await self._informers.wait_synced()
+        if is_deleting(ingress) or not self._ours([ingress]):
+            return ""
+        served = self._ours(self._ingresses.lister.list())
+        return next(objections(ingress, served, self._defaults, self._release), "")
 
     async def _obey(self, master: Master) -> None:
         """Apply changes, and publish where Ingresses are served."""
@@ -136,11 +152,11 @@ class IngressController:
             if text not in reported:
                 self._ctx.print(f"ConfigMap {self._config_map}: {text}")
 
-    def _ours(self) -> list[Object]:
+    def _ours(self, ingresses: Iterable[Object]) -> list[Object]:
         classes = self._classes.lister.list()
         return [
             ingress
-            for ingress in self._ingresses.lister.list()
+            for ingress in ingresses
             if is_ours(
                 ingress,
                 classes,
@@ -152,7 +168,7 @@ class IngressController:
 
     def _write(self) -> bool:
         """Write the configuration; False if it is as before."""
-        ours = self._ours()
+        ours = self._ours(self._ingresses.lister.list())
         self._report_annotations(ours)
         hosts = read_hosts(ours, self._known, self._defaults)
         before = self._certificates
@@ -310,4 +326,4 @@ async def run_controller(ctx: ContainerContext, version: str) -> int:
         ctx.print(str(error))
         return 1
     async with client:
-        return await IngressController(ctx, client, NGINX_VERSION).run()
+        return await IngressController(ctx, client, version).run()

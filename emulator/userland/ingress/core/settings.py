@@ -25,8 +25,9 @@ _FORMATS: Final = {
     "ssl-redirect": _BOOLEAN,
     "force-ssl-redirect": _BOOLEAN,
 }
-# Upstream's manifests set this key.  It only permits annotations that draw their own warning.
-_WITHOUT_WARNING: Final = "allow-snippet-annotations"
+# The keys that only the admission webhook reads.
+ALLOW_SNIPPETS: Final = "allow-snippet-annotations"
+STRICT_PATHS: Final = "strict-validate-path-type"
 
 
 def value_problem(name: str, value: str) -> str:
@@ -49,5 +50,5 @@ def config_map_warnings(data: Mapping[str, str]) -> Iterator[str]:
     for key, value in data.items():
         if problem := value_problem(key, value):
             yield f"the key {key} has no effect: {problem}"
-        elif key not in _FORMATS and key != _WITHOUT_WARNING:
+        elif key not in (*_FORMATS, ALLOW_SNIPPETS, STRICT_PATHS):
             yield f"the key {key} is not emulated: the built-in Ingress controller does not read it"
