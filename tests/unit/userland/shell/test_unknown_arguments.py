@@ -14,7 +14,7 @@ import pytest
 
 from podwire.agents.bird.ctl.client import client_command
 from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
-from podwire.agents.calico.parts.system_pod import calico_node_command
+from podwire.agents.calico.parts.system_pod import probe_commands
 from podwire.agents.gossip.parts.command import SERF
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.units.commands import unit_commands
@@ -57,7 +57,7 @@ OTHER_COMMANDS = {
     "calicoctl": calicoctl_command(
         MemoryDatastore(), real_clock(), random.Random(1), Path("unused")
     ),
-    "calico-node": calico_node_command(cast("Any", None), cast("Any", None), bool),
+    **probe_commands(cast("Any", None), cast("Any", None), bool),
     "serf": SERF,
     "weave": weave_command(cast("Any", None)),
     "old-nslookup": NSLOOKUP,
