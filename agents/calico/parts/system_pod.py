@@ -136,7 +136,8 @@ def probe_commands(
                 return await run(ctx, [argv[0], *flags])
             case ["component", "node", "shutdown"]:
                 return await run(ctx, [argv[0], "--shutdown"])
-        raise OptionError("only 'component node health' and 'component node shutdown' are emulated")
+        known = "'component node health' and 'component node shutdown'"
+        raise OptionError(f"{' '.join(argv[1:])!r} is not emulated; only {known} are")
 
     checks = "[--felix-ready] [--bird[6]-ready] [--felix-live] [--bird[6]-live]"
     return {
