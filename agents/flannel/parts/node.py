@@ -23,7 +23,7 @@ from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import ExhaustedError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address, prefix_or_none
+from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
@@ -164,7 +164,7 @@ class FlannelNetwork(NodeNetwork):
 
         config, network = self._machine.config, self._network
         first = json.dumps(network.configuration).encode()
-        subnets = [*filter(None, map(prefix_or_none, self.pod_subnets()))]
+        subnets = [*map(Prefix.parse_any, self.pod_subnets())]
         subnets = subnets or network.reserved_subnets(config.machine.addresses)
         installed, usual = parse_network_config(first), Prefix.parse(network.default_pod_cidr)
         return read_networks(data[FILE], installed, config.kubernetes_name, subnets, usual)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
 from podwire.agents.flannel.parts.system_pod import read_ip_masq, read_networks
-from podwire.emulator.net.addr import Prefix, prefix_or_none
+from podwire.emulator.net.addr import Prefix
 
 USUAL = Prefix.parse("10.2.0.0/16")
 FIRST = {"Network": str(USUAL), "EnableIPv6": True, "IPv6Network": "fd00:1::/56"}
@@ -18,7 +18,7 @@ INSTALLED = parse_network_config(json.dumps(FIRST).encode())
 
 
 def read(*subnets: str, usual: Prefix = USUAL, **edits: str) -> tuple[Prefix, ...]:
-    own = [*filter(None, map(prefix_or_none, subnets))]
+    own = [*map(Prefix.parse_any, subnets)]
     return read_networks(json.dumps(FIRST | edits), INSTALLED, "a", own, usual)
 
 
@@ -36,7 +36,7 @@ def test_a_new_node_can_lease_exactly_the_subnets_in_both_ranges(offset: int, le
 
 def test_the_ipv6_network_must_contain_the_subnet() -> None:
     own = "10.2.1.0/24", "fd00:1:0:1::/64"
-    assert read(*own, IPv6Network="fd00:1::/48") == (prefix_or_none("fd00:1::/48"),)
+    assert read(*own, IPv6Network="fd00:1::/48") == (Prefix.parse_any("fd00:1::/48"),)
     with pytest.raises(ConfigError, match='"fd00:1:0:1::/64" IPv6 PodCIDR of the "a" node'):
         read(*own, IPv6Network="fd00:2::/56")
 
