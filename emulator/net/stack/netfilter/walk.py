@@ -138,7 +138,10 @@ class CompiledChain:
                 gone = rules.pop(index)
                 self._bucket(gone.rule.spec).remove(gone)
             if new is not None:
-                entry = compile_rule(new)
+                try:
+                    entry = compile_rule(new)
+                except KeyError:  # a later change removed the rule, and the chain that it jumps to
+                    return False
                 before = rules[index - 1].order if index else 0.0
                 after = rules[index].order if index < len(rules) else before + 2
                 entry.order = (before + after) / 2

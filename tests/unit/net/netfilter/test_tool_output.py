@@ -196,6 +196,16 @@ def test_a_thousand_packets_count_the_same_with_and_without_the_index(
     assert counted[0] == counted[1]
 
 
+def test_a_chain_may_be_added_and_deleted_between_two_packets() -> None:
+    rules = "".join(f"-A FORWARD -d 10.0.0.{number}\n" for number in range(60))
+    netfilter = fresh(f"*filter\n{rules}COMMIT\n")
+    data = bytes.fromhex("4500001c0000000040110000010203040a0000010009000100080000")
+    assert netfilter.hook(Hook.FORWARD, Packet(data), "a", "b") is None
+    for command in ("-N A", "-A FORWARD -j A", "-D FORWARD -j A", "-X A", "-A FORWARD -j DROP"):
+        assert run_iptables(netfilter, command.split()).exit_code == 0
+    assert netfilter.hook(Hook.FORWARD, Packet(data), "a", "b") is not None
+
+
 def test_a_loop_is_rejected_when_a_built_in_chain_can_reach_it() -> None:
     netfilter = fresh("*filter\n:A - [0:0]\n:B - [0:0]\n-A A -j B\n-A B -j A\nCOMMIT\n")
     result = run_iptables(netfilter, ["-A", "FORWARD", "-j", "A"])
