@@ -18,6 +18,7 @@ from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import KI
 from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import SYSTEM_CLASSES
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.resources import Strategy
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.net.addr import ip_version, parse_address
 
@@ -115,7 +116,10 @@ async def _write_together(objects: Objects, wanted: Iterable[_Wanted]) -> None:
     items = []
     for resource, namespace, obj, _ in wanted:
         new = copy_json(obj)
-        prepare_create(resource, new, namespace=namespace, now=objects.now(), rng=objects.rng)
+        # An object with a status is complete.  Its schema would load CEL in every cluster.
+        complete = Strategy(has_generation=resource.strategy.has_generation, has_first_status=True)
+        kind = resource._replace(strategy=complete) if "status" in obj else resource
+        prepare_create(kind, new, namespace=namespace, now=objects.now(), rng=objects.rng)
         key = object_key(resource.directory, namespace, name_of(new))
         items.append((key, dump_json(to_storage(resource, new))))
     written = await objects.store.create_all(items)

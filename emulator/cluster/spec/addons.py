@@ -21,7 +21,7 @@ DNS_PORT: Final = "53"
 class Addons(NamedTuple):
     """The add-ons of a cluster."""
 
-    # The IngressClasses "podwire" and "nginx", and a controller for the first Ingress.
+    # The IngressClasses "podwire" and "nginx", the Ingress controller, and Gateway API.
     ingress: bool = True
     # False: metrics.k8s.io is served only while it has an APIService, as metrics-server creates.
     metrics: bool = True

@@ -142,8 +142,8 @@ DESCRIPTIONS: Final = {
     ),
     "addons": "What the cluster has in addition to Kubernetes.",
     "addons.ingress": (
-        "Provide IngressClasses and an Ingress controller. With `false`, the cluster has "
-        "neither until you install them."
+        "Provide an Ingress controller, Gateway API and their classes. With `false`, the cluster "
+        "has none until you install them."
     ),
     "addons.metrics": (
         "Serve metrics to `kubectl top` and autoscalers. With `false`, they are served only "

@@ -154,8 +154,9 @@ def _parent(world: World, table: Table, route: Object, reference: Object) -> Par
         problem = Problem("NoMatchingListenerHostname", text)
     elif world.is_built_in(table.gateway):
         problem = support.route_problem(route)
+    unsupported = support.OTHER_APP_PROTOCOLS if world.is_built_in(table.gateway) else ()
     backends = tuple(
-        tuple(resolve_backend(world, route, each) for each in items(rule, "backendRefs"))
+        tuple(resolve_backend(world, route, e, unsupported) for e in items(rule, "backendRefs"))
         for rule in items(route, "spec", "rules")
     )
     return Parent(route, reference, problem, {} if problem else hostnames, backends)

@@ -10,7 +10,7 @@ from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NAMESPACES, SE
 from podwire.emulator.kube.gateway import kinds
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Container, Iterable
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
@@ -118,8 +118,10 @@ def _other_kind(reference: Object, expected: str) -> str:
     return "" if kind == expected else f"{reference.get('name')} is a {kind}, not a {expected}"
 
 
-def resolve_backend(world: World, route: Object, reference: Object) -> Backend:
-    """Resolve one of a route's ``backendRefs``."""
+def resolve_backend(
+    world: World, route: Object, reference: Object, unsupported: Container[str] = ()
+) -> Backend:
+    """Resolve one of a route's ``backendRefs``; ``unsupported`` are values of ``appProtocol``."""
     namespace, name = target = target_of(reference, route)
     backend = Backend(namespace, name, reference.get("port", 0), reference.get("weight", 1))
     if text := _other_kind(reference, "Service"):
@@ -134,6 +136,9 @@ def resolve_backend(world: World, route: Object, reference: Object) -> Backend:
     else:
         for port in items(service, "spec", "ports"):
             if port["port"] == backend.port and port.get("protocol", "TCP") == "TCP":
+                if port.get("appProtocol") in unsupported:
+                    text = f"the appProtocol {port['appProtocol']} of {name} is not supported"
+                    return backend._replace(problem=Problem("UnsupportedProtocol", text))
                 return backend._replace(endpoints=world.endpoints(service, port))
         text = f"has no TCP port {backend.port}"
     problem = Problem("BackendNotFound", f"the Service {namespace}/{name} {text}")

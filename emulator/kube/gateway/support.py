@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
+# The proxy speaks only plain HTTP/1 to backends.
+OTHER_APP_PROTOCOLS: Final = ("kubernetes.io/h2c", "kubernetes.io/wss", "https", "grpc")
 _FILTERS: Final = ("RequestHeaderModifier", "RequestRedirect", "URLRewrite")
 _NO_PARAMETERS: Final = "the built-in Gateway has no parameters; remove"
 

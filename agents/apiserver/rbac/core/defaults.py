@@ -241,7 +241,7 @@ _SYSTEM: Final = {
     # The page at /ui shows everybody what he may see.
     "podwire:dashboard": _Role((urls("/ui /ui/*"),)),
     # What kubeadm and a distribution install: cluster DNS, the default StorageClass, and for the
-    # first Ingress its controller, which gets no rights that are not here.
+    # first Ingress or Gateway its proxy, which gets no rights that are not here.
     "podwire:addons": _Role(
         (
             on("create", "storageclasses", "storage.k8s.io"),

@@ -16,9 +16,10 @@ if TYPE_CHECKING:
 
 
 def gateway_class() -> Object:
-    """Return the class that every cluster has."""
-    head = {"apiVersion": CLASSES.api_version, "kind": CLASSES.kind}
-    return head | {"metadata": {"name": CLASS_NAME}, "spec": {"controllerName": CONTROLLER_NAME}}
+    """Return the class that every cluster has; it has always been accepted."""
+    head: Object = {"apiVersion": CLASSES.api_version, "kind": CLASSES.kind}
+    obj = head | {"metadata": {"name": CLASS_NAME}, "spec": {"controllerName": CONTROLLER_NAME}}
+    return obj | {"status": {"conditions": stamped(obj, None, 0, condition("Accepted", None))}}
 
 
 def condition(type_: str, problem: tuple[str, str] | None) -> Object:

@@ -1,0 +1,252 @@
+"""The built-in Gateway and the real Traefik serve the same routes in one cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from asyncio.subprocess import DEVNULL
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urljoin
+
+import aiohttp
+import pytest
+
+from podwire import Cluster
+from tests.support.cluster.joined_programs import skip_without_namespaces
+from tests.support.gateways import (
+    GROUP,
+    Object,
+    backend,
+    echo,
+    filter_of,
+    gateway,
+    grant,
+    listener,
+    reasons,
+    resource,
+    route,
+    rule,
+)
+from tests.support.paths import PEERS
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+TRAEFIK = PEERS / "traefik/bin/traefik"
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.skipif(not TRAEFIK.exists(), reason="Traefik is not installed"),
+]
+CLASSES = ("podwire", "traefik")
+PORT, WILD_PORT = 8000, 8001
+DEADLINE_S = 90
+
+
+def both(key: str, *rules: Object, host: str = "", section: str = "any") -> dict[str, Object]:
+    """Return a copy of a route for each Gateway, by default for the host NAME.test."""
+    host = host or f"{key.rpartition('/')[2]}.test"
+    parent = {"namespace": "default", "sectionName": section}
+    return {
+        name: route(f"{key}-{name}", *rules, host=host, parents=[parent | {"name": name}])
+        for name in CLASSES
+    }
+
+
+def split(path: str, *backends: Object) -> Object:
+    return rule("", path) | {"backendRefs": [*backends]}
+
+
+def prefix(value: str) -> Object:
+    return {"type": "ReplacePrefixMatch", "replacePrefixMatch": value}
+
+
+FULL = {"type": "ReplaceFullPath", "replaceFullPath": "/full"}
+SET_MARK = filter_of("RequestHeaderModifier", set=[{"name": "Mark", "value": "set"}])
+ROUTES = [
+    both("paths", rule("a", "/x"), rule("b", "/x/y/"), rule("c", "=/x")),
+    both(
+        "headers", rule("a"), rule("b", headers={"V": "1"}), rule("c", headers={"v": "1", "W": "2"})
+    ),
+    both("query", rule("a", queryParams={"q": "1"}), rule("b", method="POST"), rule("c", "/long")),
+    both("hosts", rule("a"), host="*.hosts.test"),
+    both("hosts-exact", rule("b", "/b"), host="x.hosts.test"),
+    both("wild", rule("a"), host="a.wild.test other.test", section="wild"),
+    both("wild-broad", rule("b", "/b"), host="*.test", section="wild"),
+    both(
+        "redirect",
+        rule("", "/a", filters=[filter_of("RequestRedirect", hostname="b.test", statusCode=301)]),
+        rule("", "/b", filters=[filter_of("RequestRedirect", scheme="https")]),
+        rule("", "/c", filters=[filter_of("RequestRedirect", port=81, path=prefix("/d"))]),
+        rule("", "/e", filters=[filter_of("RequestRedirect", path=FULL)]),
+    ),
+    both(
+        "rewrite",
+        rule("a", "/a", filters=[filter_of("URLRewrite", path=prefix("/"))]),
+        rule("b", "/b", filters=[filter_of("URLRewrite", hostname="in.test", path=FULL)]),
+        rule("c", "/c", filters=[SET_MARK]),
+    ),
+    both(
+        "weights",
+        split("/zero", backend("a", weight=0), backend("b", weight=5)),
+        split("/one", backend("c"), backend("a", weight=0)),
+        split("/missing", backend("missing")),
+    ),
+    both("kind", split("/", backend("a", group="example.test", kind="Bucket"))),
+    both(
+        "grants",
+        split("/granted", backend("far", namespace="kube-public")),
+        split("/denied", backend("secret", namespace="kube-public")),
+    ),
+    both("kube-public/foreign", rule("far")),
+    both("section", rule("a"), section="absent"),
+    both("disjoint", rule("a"), host="wild.test", section="wild"),
+]
+# Each is the method, the host, the target and headers; a host in wild.test goes to WILD_PORT.
+REQUESTS = """\
+GET paths.test /x
+GET paths.test /x/
+GET paths.test /x/y
+GET paths.test /xy
+GET headers.test /
+GET headers.test / v=1
+GET headers.test / V=1 w=2
+GET headers.test / W=2
+GET query.test /?q=1
+GET query.test /?q=2
+POST query.test /
+POST query.test /long?q=1
+GET a.b.hosts.test /
+GET hosts.test /
+GET x.hosts.test /b
+GET y.hosts.test /b
+GET a.wild.test /
+GET b.wild.test /
+GET b.wild.test /b
+GET other.test /
+GET redirect.test /a/x?q=1
+GET redirect.test /b
+GET redirect.test /c/x
+GET redirect.test /e/x
+GET rewrite.test /a/x?q=1
+GET rewrite.test /a
+GET rewrite.test /b/x
+GET rewrite.test /c Mark=client
+GET weights.test /zero
+GET weights.test /one
+GET weights.test /missing
+GET kind.test /
+GET grants.test /granted
+GET grants.test /granted/x
+GET grants.test /denied
+GET grants.test /
+GET foreign.test /
+GET section.test /
+GET wild.test /
+GET unknown.test /
+""".splitlines()
+
+
+def definition(kind: str, plural: str) -> Object:
+    """Return a definition of a kind that Traefik lists, and that the cluster lacks."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    approval = {"api-approved.kubernetes.io": "unapproved"}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{GROUP}", "annotations": approval},
+        "spec": {
+            "group": GROUP,
+            "scope": "Namespaced",
+            "names": {"kind": kind, "plural": plural},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
+
+
+async def outcome(http: aiohttp.ClientSession, address: str, line: str) -> tuple[Any, ...]:
+    """Return the status, and the location or what the backend received."""
+    method, host, target, *pairs = line.split()
+    port = WILD_PORT if host.endswith("wild.test") else PORT
+    headers = {"Host": f"{host}:{port}", **dict(each.split("=") for each in pairs)}
+    url = f"http://{address}:{port}{target}"
+    async with http.request(method, url, headers=headers, allow_redirects=False) as response:
+        if response.status != 200:
+            # Traefik leaves out an unchanged scheme, which means the same.
+            location = response.headers.get("Location")
+            return response.status, location and urljoin("http:", location)
+        seen = await response.json()
+        return 200, seen["pod"], seen["host"], seen["path"], seen["headers"].get("Mark")
+
+
+async def conditions(cluster: Cluster, name: str) -> Object:
+    """Return the conditions of a Gateway and of its routes, where the specification decides."""
+    status = (await cluster.get(f"gateway/{name}"))["status"]
+    found: Object = {"gateway": reasons(status)}
+    for each in status.get("listeners", ()):
+        found[f"listener {each['name']}"] = each["attachedRoutes"], reasons(each)["Accepted"]
+    for meta in (each[name]["metadata"] for each in ROUTES):
+        stored = await cluster.get(f"httproute/{meta['name']}", namespace=meta["namespace"])
+        parents = stored.get("status", {}).get("parents", ())
+        found[meta["name"].removesuffix(name)] = [reasons(each) for each in parents]
+    return found
+
+
+async def agreed(observe: Callable[[str], Awaitable[Object]]) -> Object:
+    """Wait until both implementations give the same result, and return it."""
+    ours: Object = {}
+    theirs: Object = {"error": "no response"}
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(DEADLINE_S):
+            while ours != theirs:
+                await asyncio.sleep(0.2)
+                with contextlib.suppress(aiohttp.ClientError):
+                    ours, theirs = [await observe(each) for each in CLASSES]
+    assert ours.keys() == theirs.keys()
+    assert not {key: (ours[key], theirs[key]) for key in ours if ours[key] != theirs[key]}
+    return ours
+
+
+async def test_responses_and_conditions_equal_traefiks() -> None:
+    skip_without_namespaces()
+    listeners = listener("any", PORT), listener("wild", WILD_PORT, hostname="*.wild.test")
+    argv = [
+        str(TRAEFIK),
+        "--providers.kubernetesgateway",
+        "--global.checknewversion=false",
+        f"--entrypoints.any.address=:{PORT}",
+        f"--entrypoints.wild.address=:{WILD_PORT}",
+    ]
+    async with Cluster(nodes=1) as cluster:
+        await cluster.apply(
+            [
+                definition("GRPCRoute", "grpcroutes"),
+                definition("TLSRoute", "tlsroutes"),
+                definition("BackendTLSPolicy", "backendtlspolicies"),
+                resource("GatewayClass", "traefik", controllerName="traefik.io/gateway-controller"),
+                *(gateway(each, *listeners, of_class=each) for each in CLASSES),
+                *(each for name in "abc" for each in echo(name)),
+                *(each for name in ("far", "secret") for each in echo(name, "kube-public")),
+                grant("kube-public", "HTTPRoute", "Service", name="far"),
+                *(each for copies in ROUTES for each in copies.values()),
+            ]
+        )
+        for name in "abc":
+            await cluster.wait(f"service/{name}")
+        await cluster.wait("service/far", namespace="kube-public")
+        async with (
+            cluster.run(argv, name="traefik", port=PORT, stdout=DEVNULL),
+            cluster.session() as http,
+        ):
+            await agreed(lambda name: conditions(cluster, name))
+            addresses = {
+                "podwire": (await cluster.get("gateway/podwire"))["status"]["addresses"][0][
+                    "value"
+                ],
+                "traefik": (await cluster.get("pod/traefik"))["status"]["podIP"],
+            }
+
+            async def responses(name: str) -> Object:
+                return {line: await outcome(http, addresses[name], line) for line in REQUESTS}
+
+            found = await agreed(responses)
+    assert {each[0] for each in found.values()} == {200, 301, 302, 404, 500}
