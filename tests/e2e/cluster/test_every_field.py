@@ -317,6 +317,7 @@ async def timings(cluster: Cluster) -> None:
 @check("all", "addons.ingress", "addons.metrics", "addons.storageClass")
 async def addons(cluster: Cluster) -> None:
     assert await is_missing(cluster, "ingressclass/nginx")
+    assert (await cluster._api.client.raw("GET", "/apis/gateway.networking.k8s.io")).status == 404
     assert not await is_missing(cluster, "storageclass/standard")
     assert (await cluster._api.client.raw("GET", "/apis/metrics.k8s.io/v1beta1")).status == 404
 
