@@ -21,6 +21,8 @@ class Kind(NamedTuple):
     short_names: tuple[str, ...]
     categories: tuple[str, ...]
     verbs: frozenset[str]
+    # The less preferred versions that serve it too.
+    other_versions: tuple[str, ...] = ()
 
     @property
     def shown(self) -> str:
@@ -49,15 +51,18 @@ class Kind(NamedTuple):
 
 def read_discovery(document: Mapping[str, Any]) -> list[Kind]:
     """The kinds of an APIGroupDiscoveryList, each in the most preferred version that has it."""
-    found = []
+    found: list[Kind] = []
     for group in document.get("items") or ():
         name = group["metadata"].get("name", "")
-        seen = set()
+        seen: dict[str, int] = {}
         for version in group.get("versions") or ():
             for row in version.get("resources") or ():
-                if row["resource"] in seen or not row.get("responseKind"):
+                if (at := seen.get(row["resource"])) is not None:
+                    others = (*found[at].other_versions, version["version"])
+                    found[at] = found[at]._replace(other_versions=others)
+                if at is not None or not row.get("responseKind"):
                     continue
-                seen.add(row["resource"])
+                seen[row["resource"]] = len(found)
                 kind = row["responseKind"]["kind"]
                 namespaced = row["scope"] == "Namespaced"
                 found.append(
@@ -88,7 +93,7 @@ def find(kinds: Iterable[Kind], name: str) -> Kind:
 
 
 def of_object(kinds: Iterable[Kind], obj: Mapping[str, Any], where: str) -> Kind:
-    """The kind of a manifest's object; raises UsageError."""
+    """The kind of a manifest's object, in its version if that is served; raises UsageError."""
     version, name = obj.get("apiVersion") or "", obj.get("kind") or ""
     for field, value in (("apiVersion", version), ("kind", name)):
         if not value:
@@ -97,6 +102,8 @@ def of_object(kinds: Iterable[Kind], obj: Mapping[str, Any], where: str) -> Kind
     same_name = [kind for kind in kinds if kind.resource.kind == name]
     for kind in same_name:
         if kind.resource.group == group:
+            if (own := version.rpartition("/")[2]) in kind.other_versions:
+                return kind._replace(resource=kind.resource._replace(version=own))
             return kind
     raise UsageError(
         f'resource mapping not found for name: "{(obj.get("metadata") or {}).get("name", "")}" '
