@@ -87,8 +87,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "target",
         metavar="TO[:PORT]",
         help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, another DNS "
-        "name, deployment/NAME, ingress/NAME, an http or https URL, a node, client or router, "
-        "or etcd; without a port, the probe is a ping",
+        "name, deployment/NAME, ingress/NAME, gateway/NAME, httproute/NAME, an http or https URL, "
+        "a node, client or router, or etcd; without a port, the probe is a ping",
     )
     # With nargs="?", argparse would reject an option between the two.
     source.required = target.required = False

@@ -433,14 +433,16 @@ class Prober:
     async def _get(self, url: Destination, connect: Exchange) -> list[Probed]:
         sender = self.sender
         host = with_port(url.host, url.port).removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
-        lines = f"GET {url.path} HTTP/1.1", f"Host: {host}", "User-Agent: podwire-trace"
+        sent = ("User-Agent", "podwire-trace"), ("Accept", "*/*"), *url.headers
+        headers = {each[0].lower(): each for each in sent}
+        lines = f"GET {url.path} HTTP/1.1", f"Host: {host}", *map(": ".join, headers.values())
         opening = await sender.plan(connect.address, connect.port, udp=False)
         # It matches the client's first segment with data, and all that the server sends in return.
         data: PlannedProbe = {**opening, "number": opening["number"] + 2, "ident": 1}
         request = partial(
             sender.source.probe_request,
             opening,
-            "\r\n".join((*lines, "Accept: */*", "Connection: close", "", "")).encode(),
+            "\r\n".join((*lines, "Connection: close", "", "")).encode(),
             server_name=url.host if url.scheme == "https" else "",
             insecure=self.options.insecure,
             timeout_s=self._patience_s,

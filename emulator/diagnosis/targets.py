@@ -21,8 +21,7 @@ from podwire.emulator.diagnosis.core.objects import (
     external_addresses,
     ports_of,
 )
-from podwire.emulator.diagnosis.core.services.ingresses import routes_of
-from podwire.emulator.diagnosis.gather import versions_of
+from podwire.emulator.diagnosis.gather import list_if_defined, versions_of
 from podwire.emulator.kube.apimachinery.names import port_name
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
@@ -35,8 +34,13 @@ from podwire.emulator.kube.client.resource import (
     PODS,
     SERVICES,
 )
+from podwire.emulator.kube.gateway.kinds import GATEWAYS, ROUTES
+from podwire.emulator.kube.gateway.matching import Request
+from podwire.emulator.kube.gateway.references import INPUTS, World
+from podwire.emulator.kube.gateway.tracing import Plan, plan_object, plan_url
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
+from podwire.emulator.userland.ingress.core.routes import ingress_for, requests_for
 from podwire.emulator.userland.ingress.core.rules import service_of_upstream
 
 if TYPE_CHECKING:
@@ -44,12 +48,18 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.attempt import Protocol
     from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-_INGRESS: Final = ("ingress", "ingresses", "ing")
+# The kinds that stand for HTTP requests, by their names.
+_ROUTING: Final = {
+    **dict.fromkeys(("ingress", "ingresses", "ing"), INGRESSES),
+    **dict.fromkeys(("gateway", "gateways", "gtw"), GATEWAYS),
+    **dict.fromkeys(("httproute", "httproutes"), ROUTES),
+}
 # A host name that is safe in an HTTP header and in a DNS question.
 _HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
 # An IPv6 address that is followed by %DEVICE, also in brackets or in a URL.
@@ -60,8 +70,9 @@ MAX_ALIASES: Final = 8
 class Target(NamedTuple):
     """A destination and the addresses that the API has for it.
 
-    ``name`` is what a pod would look up, or "".  ``requests`` are the URLs of an Ingress.
-    ``servers`` replace the addresses if these have ports of their own.
+    ``name`` is what a pod would look up, or "".  ``requests`` are the URLs of an Ingress or a
+    route.  ``servers`` replace the addresses if these have ports of their own.  ``reason`` is why
+    no Gateway serves the target.
     """
 
     destination: Destination
@@ -70,6 +81,7 @@ class Target(NamedTuple):
     requests: tuple[Destination, ...] = ()
     servers: tuple[tuple[str, int], ...] = ()
     note: str = ""
+    reason: Reason | None = None
 
 
 class Endpoints(NamedTuple):
@@ -144,10 +156,10 @@ class Targets:
         transport: Protocol = "udp" if udp else "tcp"
         wanted = Destination(label, name, port, transport if port else "icmp")
         kind, slash, _ = name.partition("/")
-        if slash and kind.lower().partition(".")[0] in _INGRESS:
+        if slash and (routing := _ROUTING.get(kind.lower().partition(".")[0])):
             if udp:
-                raise UsageError("TO: an Ingress cannot be probed with UDP")
-            return await self._ingress(wanted)
+                raise UsageError("TO: a Gateway, a route or an Ingress cannot be probed with UDP")
+            return await self._routing(wanted, routing)
         return await self._find(wanted, name)
 
     async def _find(self, wanted: Destination, name: str) -> Target:
@@ -235,42 +247,53 @@ class Targets:
         behind = endpoints_of(service, None, await self._slices(service, self.version))
         return Target(destination, tuple(sorted({each.ip for each in behind if each.ready})))
 
-    async def _ingress(self, wanted: Destination) -> Target:
-        ingress = await self._existing(INGRESSES, wanted.host)
-        addresses, name, urls = self._balanced(ingress), name_of(ingress), []
-        secure = {host for each in items(ingress, "spec", "tls") for host in items(each, "hosts")}
-        for host, path in dict.fromkeys((e.host, e.path) for e in routes_of(ingress)) or [
-            ("", "/")
-        ]:
-            is_secure = wanted.port == 443 if wanted.port else host in secure
-            scheme = "https" if is_secure else "http"
-            url = _of(wanted, "Ingress", name, self._namespace)._replace(
-                host=host.replace("*", "any") or (*addresses, name)[0],
-                port=wanted.port or DEFAULT_PORTS[scheme],
-                protocol="tcp",
-                scheme=scheme,
-                # The literal start of a regular expression.
-                path=quote(re.split(r"[(\[*?$]", path)[0] or "/"),
-            )
-            urls.append(url)
-        return Target(urls[0], addresses, requests=tuple(urls))
+    async def _routing(self, wanted: Destination, kind: Resource) -> Target:
+        found = await self._existing(kind, wanted.host)
+        wanted = _of(wanted, kind.kind, name_of(found), self._namespace)._replace(protocol="tcp")
+        if kind == INGRESSES:
+            plan = Plan((*external_addresses(found),), (*requests_for(found, wanted.port),))
+            return self._planned(wanted, plan)
+        world = await self.world()
+        found = world.get(kind, self._namespace, wanted.name) or {}
+        return self._planned(wanted, plan_object(world, kind.kind, found, wanted.port))
 
     async def _served(self, url: Destination) -> Target | None:
-        """Return the Ingress for the host of a URL, preferably with the longest matching path."""
-        hosts = url.host, f"*.{url.host.partition('.')[2]}"
-        routes = (e for each in (await self._api.list(INGRESSES)).items for e in routes_of(each))
-        if not (own := [each for each in routes if each.host in hosts]):
-            return None
-        path = url.path.partition("?")[0]
-        ingress = max(own, key=lambda each: (each.matches(path), len(each.path))).ingress
-        destination = _of(url, "Ingress", name_of(ingress), namespace_of(ingress))
-        return Target(destination, self._balanced(ingress))
+        """Return the Gateway or the Ingress for the host of a URL; one that works comes first."""
+        plan = plan_url(await self.world(), Request(url.port, url.host, url.path))
+        ingress = ingress_for((await self._api.list(INGRESSES)).items, url.host, url.path)
+        if ingress and (plan is None or plan.reason):
+            url = _of(url, "Ingress", name_of(ingress), namespace_of(ingress))
+            return self._planned(url, Plan((*external_addresses(ingress),)))
+        return plan and self._planned(url._replace(kind=GATEWAYS.kind), plan)
 
-    def _balanced(self, ingress: Object) -> tuple[str, ...]:
-        addresses = external_addresses(ingress)
-        if addresses and not self._is_chosen:
-            self.version = version_of(addresses[0])
-        return only(addresses, self.version)
+    def _planned(self, wanted: Destination, plan: Plan) -> Target:
+        if plan.addresses and not self._is_chosen:
+            self.version = version_of(plan.addresses[0])
+        addresses = only(plan.addresses, self.version)
+        host = (*addresses, wanted.name)[0]
+        urls = tuple(
+            Destination(wanted.label, e.host or host, e.port, "tcp", scheme, e.target)._replace(
+                kind=wanted.kind, name=wanted.name, namespace=wanted.namespace, headers=e.headers
+            )
+            for scheme, e in plan.requests
+        )
+        return Target((*urls, wanted)[0], addresses, "", urls, note=plan.note, reason=plan.reason)
+
+    async def world(self) -> World:
+        """Read the objects that decide how Gateways route; only two lists if there are none."""
+        found: dict[Resource, Sequence[Object]] = {}
+        for kind in dict.fromkeys((GATEWAYS, ROUTES, *INPUTS)):
+            if len(found) < 2 or any(found.values()):
+                listed = await list_if_defined(self._api, kind)
+                found[kind] = listed.items if listed else ()
+        return World(lambda kind: found.get(kind, ()))
+
+    async def pods_at(self, address: str) -> list[Object]:
+        """Return the pods that have an address."""
+        # The API selects only by the primary address.
+        selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
+        listed = await self._api.list(PODS, field_selector=selector)
+        return [each for each in listed.items if address in pod_ips(each)]
 
     async def endpoints(self, address: str, port: int) -> Endpoints:
         """Return the endpoints behind a Service's address or node port, and an address's node."""
@@ -284,10 +307,7 @@ class Targets:
                         is_node and each.get("nodePort") == port
                     ):
                         return await self._behind(service, each, address)
-            # The API selects only by the primary address.
-            selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
-            listed = await self._api.list(PODS, field_selector=selector)
-            pods = (each for each in listed.items if address in pod_ips(each))
+            pods = await self.pods_at(address)
             nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods}
             return Endpoints(0, frozenset(nodes))
         return Endpoints()

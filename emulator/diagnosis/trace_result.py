@@ -89,7 +89,8 @@ class Traced:
             return f"{attempt.lookup.name} does not resolve: {attempt.lookup.error}"
         if shown is None:
             without = attempt.destination.label if attempt.client.ip else attempt.client.label
-            return f"not sent: {without} has no address"
+            why = "is not served" if attempt.decision else "has no address"
+            return f"not sent: {without} {why}"
         last = attempt.exchanges[-1]
         return last.text if self.delivered and last.purpose == "request" else shown.exchange.text
 

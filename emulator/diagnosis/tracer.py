@@ -102,7 +102,7 @@ async def trace(
         reached = {*sender.nodes, *sender.silent}
     evidence = await _evidence_for(found, reached, api, status, transport)
     attempt = await with_dns_reviews(found.attempt, evidence, status, transport)
-    # The failure of an Ingress controller's own attempt is the cause of its client's.
+    # The failure of a proxy's own attempt is the cause of its client's.
     used = (attempt.backend or attempt).client.ip
     evidence = evidence.of_version(version_of(used) if used else targets.version)
     evidence = await with_reasons(evidence, [attempt.backend or attempt], status, transport)

@@ -62,8 +62,9 @@ class ClusterFaults(ClusterObjects):
 
         ``source`` is a pod, a workload such as ``deployment/shop``, or a node.  ``target`` is an IP
         address, a name, a pod, a workload, a Service or a node, followed by ``:PORT`` for TCP, or
-        for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL, or
-        ``ingress/NAME``, is also requested; ``insecure=True`` accepts any certificate.  Objects are
+        for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL,
+        ``ingress/NAME``, ``gateway/NAME`` or ``httproute/NAME`` is also requested;
+        ``insecure=True`` accepts any certificate.  Objects are
         looked up in ``namespace``.  ``ip_version``, 4 or 6, chooses among the addresses of a name;
         the default is the family that a pod's libc prefers, or else the primary one.
 

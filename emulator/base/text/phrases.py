@@ -30,3 +30,9 @@ def abridged(names: Sequence[str], limit: int) -> str:
     """Join at most ``limit`` names with commas, and count the rest: "a, b and 3 more"."""
     shown = ", ".join(names[:limit])
     return f"{shown} and {len(names) - limit} more" if len(names) > limit else shown
+
+
+def quoted(message: str, limit: int = 160) -> str:
+    """Shorten a component's message to part of one line."""
+    line = " ".join(message.split()).rstrip(".")
+    return line if len(line) <= limit else f"{line[:limit]}..."

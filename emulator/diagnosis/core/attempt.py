@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.kube.gateway.tracing import Decision
 
 Protocol = Literal["tcp", "udp", "icmp"]
 Purpose = Literal["lookup", "connect", "full-size", "request"]
@@ -57,6 +58,7 @@ class Destination(NamedTuple):
     kind: str = ""
     name: str = ""
     namespace: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,8 +144,11 @@ class Attempt:
     dns_reviews: Mapping[str, DnsReview] = field(default_factory=dict)
     # Of the client's tries, the fraction that fails although it retransmits.
     share: float = 0.0
-    # The failed attempt of an Ingress controller to reach its backend for this client.
+    # The failed attempt of an Ingress controller or a Gateway to reach its backend for this client.
     backend: Attempt | None = None
+    # What a Gateway does with the request, and the proxy that received it.
+    decision: Decision | None = None
+    proxy: Client | None = None
 
     def made_for(self, purpose: Purpose) -> tuple[Exchange, ...]:
         """Return the exchanges that have a purpose."""

@@ -158,6 +158,7 @@ class FindingKind(StrEnum):
     INGRESS_PATH = "ingress-path"  # No rule matches the path.
     GATEWAY_CONDITION = "gateway-condition"  # A Gateway or route has a false condition.
     GATEWAY_UNCLAIMED = "gateway-unclaimed"  # No controller claims a Gateway or route.
+    GATEWAY_NO_RULE = "gateway-no-rule"  # No listener, rule or backend serves a request.
     # DNS
     DNS_DOWN = "dns-down"  # Cluster DNS drops all queries.
     DNS_SLOW = "dns-slow"  # Lookups are slow.

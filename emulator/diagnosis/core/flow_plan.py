@@ -25,8 +25,8 @@ from podwire.emulator.diagnosis.core.objects import (
     protocol_of,
     slices_of,
 )
-from podwire.emulator.diagnosis.core.services.ingresses import backends, is_controller
 from podwire.emulator.diagnosis.core.services.pods import is_ready
+from podwire.emulator.diagnosis.core.services.proxies import backends
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.net.addr import format_ip
@@ -218,16 +218,13 @@ class _Plan:
         yield from (_Target(each.source, number, inner.protocol) for each in nodes)
 
     def _to_backends(self) -> Iterator[Flow]:
-        """Connect the Ingress controllers with the endpoints that Ingresses name."""
-        evidence = self._evidence
-        controllers = [e for e in self._pods if is_controller(evidence.pods_by_address[e.source])]
-        targets = {
-            _Target(e.ip, e.port, "tcp"): None
-            for backend in backends(evidence)
-            for e in endpoints_of(*backend, evidence)
-            if version_of(e.ip) == evidence.version
-        }
-        yield from _sample(controllers, [*targets])
+        """Connect the proxies of Ingresses and Gateways with the endpoints that they need."""
+        evidence, groups = self._evidence, dict[tuple[tuple[str, int], ...], list[_Client]]()
+        for pod in self._pods:
+            groups.setdefault((*evidence.derived(backends).get(pod.source, ()),), []).append(pod)
+        for servers, pods in groups.items():
+            own = (each for each in servers if version_of(each[0]) == evidence.version)
+            yield from _sample(pods, [_Target(*each, "tcp") for each in own])
 
 
 def aspects(flow: Flow, near: View, far: View, transit: Mapping[str, int]) -> Sequence[Hashable]:

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 MAX_LISTED: Final = 3
-MAX_QUOTED_CHARACTERS: Final = 160
 
 
 class Endpoint(NamedTuple):
@@ -64,12 +63,6 @@ def show(obj: Object, kind: str) -> Command:
 def listed(words: Iterable[object]) -> str:
     """Join the first few distinct words: ``a, b and c``."""
     return phrases.listed(words, MAX_LISTED)
-
-
-def quoted(message: str) -> str:
-    """Shorten a component's message to part of one line."""
-    line = " ".join(message.split()).rstrip(".")
-    return line if len(line) <= MAX_QUOTED_CHARACTERS else f"{line[:MAX_QUOTED_CHARACTERS]}..."
 
 
 def _names(evidence: Evidence) -> Entries:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, TypedDict
 
 from podwire.emulator.base.text.phrases import abridged
@@ -50,7 +51,7 @@ class Stage(TypedDict):
     """One stage of a probe's way."""
 
     # lookup, send, service, route, policy, filter, masquerade, tunnel, wire, router, delivery,
-    # reply, error (an ICMP error), full-size, request or proxy.
+    # reply, error (an ICMP error), full-size, request, proxy, listener, rule or backend.
     kind: str
     summary: str
     # "request", "reply" or "error".
@@ -95,11 +96,22 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
     if leg := attempt.backend:
         proxy = _at_client(leg, "proxy", f"passes it to Service {leg.destination.name}", (), False)
         stages += _Builder(probes[0], pods, attempt).stages()
-        return [*stages, proxy, *short_path(leg, pods)]
-    if shown.purpose == "connect" or journey_of(shown).end is not None:
-        return stages + _Builder(shown, pods, attempt).stages()
-    stages += _Builder(probes[0], pods, attempt).stages()
+        return [*stages, *_at_gateway(attempt), proxy, *short_path(leg, pods)]
+    is_lost = shown.purpose == "connect" or journey_of(shown).end is not None
+    stages += _Builder(shown if is_lost else probes[0], pods, attempt).stages()
+    stages += _at_gateway(attempt)
+    if is_lost or (attempt.decision and attempt.decision.reason):
+        return stages
     return [*stages, _at_client(attempt, shown.purpose, shown.text, shown.steps, shown.failed)]
+
+
+def _at_gateway(attempt: Attempt) -> list[Stage]:
+    if attempt.decision is None or attempt.proxy is None:
+        return []
+    at = replace(attempt, client=attempt.proxy)
+    stages = [_at_client(at, *each, (), False) for each in attempt.decision.stages]
+    stages[-1]["dropped"] = attempt.decision.reason is not None
+    return stages
 
 
 def _lookup(attempt: Attempt, lookup: Lookup, queries: Sequence[Exchange]) -> Stage:

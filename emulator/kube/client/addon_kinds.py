@@ -21,6 +21,6 @@ def is_unenforced_policy(group: str, kind: str, own_groups: Collection[str] = ()
 
 
 def is_gateway_kind(group: str, kind: str) -> bool:
-    """Return whether a kind is Gateway API's GatewayClass, has listeners or is a route."""
-    suffixes = ("GatewayClass", "Gateway", "ListenerSet", "Route")
+    """Return whether a kind is Gateway API's class or grant, has listeners or is a route."""
+    suffixes = ("GatewayClass", "Gateway", "ListenerSet", "Route", "ReferenceGrant")
     return group == GATEWAY_GROUP and kind.endswith(suffixes)

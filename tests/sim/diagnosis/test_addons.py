@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 async def define(cluster: Cluster, group: str, kind: str, *, namespaced: bool = True) -> Resource:
-    plural = f"{kind.lower()}s"
+    plural = kind.lower() + ("es" if kind.endswith("s") else "s")
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     annotations = {"api-approved.kubernetes.io": "unapproved, for a test"}
     await cluster.apply(

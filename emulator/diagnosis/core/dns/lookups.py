@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
 from podwire.emulator.diagnosis.core.exchanges import arrival
@@ -17,7 +18,7 @@ from podwire.emulator.diagnosis.core.finding import (
     Subject,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.objects import label, listed, quoted, subject
+from podwire.emulator.diagnosis.core.objects import label, listed, subject
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of

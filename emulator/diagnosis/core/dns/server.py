@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE, installed
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
@@ -19,7 +20,6 @@ from podwire.emulator.diagnosis.core.objects import (
     listed,
     ports_of,
     protocol_of,
-    quoted,
     selected_pods,
     subject,
 )

@@ -1,4 +1,4 @@
-"""Explains a failed attempt by a Service, a pod, an Ingress, or a node's outdated rules."""
+"""Explains a failed attempt by a Service, a pod, an Ingress, a Gateway or outdated rules."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from podwire.emulator.diagnosis.core.reach import obstacles, why_stale
 from podwire.emulator.diagnosis.core.services import addresses, listeners, traffic
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.endpoints import why_endpoint_closed, why_no_endpoints
+from podwire.emulator.diagnosis.core.services.gateways import gateway_finding
 from podwire.emulator.diagnosis.core.services.ingresses import (
-    is_controller,
     why_no_address,
     why_request_failed,
     why_tls_is_used,
@@ -33,6 +33,7 @@ from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import KUBE_PROXY
 from podwire.emulator.net.steps import RuleOwner
+from podwire.emulator.userland.ingress.core.routes import is_controller
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Exchange
@@ -45,6 +46,8 @@ _PRIMARY_ONLY: Final = ("kubernetes", "kube-system/kube-dns")
 
 def explain_services(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the cause of the first failure that this layer explains, or None."""
+    if attempt.decision and attempt.decision.reason:
+        return gateway_finding(attempt.decision.reason, evidence)
     target = attempt.destination
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
     if not exchanges and target.kind == "Ingress":

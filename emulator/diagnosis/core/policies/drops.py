@@ -17,7 +17,7 @@ from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
-from podwire.emulator.diagnosis.core.services.ingresses import backend_at, is_controller
+from podwire.emulator.diagnosis.core.services.proxies import backends
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.steps import RuleOwner
 
@@ -129,9 +129,10 @@ def _need(flow: Flow, evidence: Evidence) -> str:
         peers = (peer for rule in rules for peer in rule.peers if isinstance(peer, Pods))
         if uses_it and any(peer.has_pod_selector for peer in peers):
             return f"Pod {source.name} needs DNS to find the pods to which it may connect"
-    is_proxy = is_controller(dict(source.pod or {}))
-    if is_proxy and (service := backend_at(end.ip, end.port, evidence)):
-        return f"An Ingress sends its requests to Service {label(service)}"
+    needed = evidence.derived(backends).get(source.ip)
+    if needed and (backend := needed.get((end.ip, end.port))):
+        return f"{backend[0]} sends its requests to Service {label(backend[1])}"
+    is_proxy = needed is not None
     api = evidence.get("Service", "kubernetes", "default")
     servers = endpoints_of(api, None, evidence) if api and (is_proxy or _is_dns(source)) else ()
     if any((each.ip, each.port) == (end.ip, end.port) for each in servers):
@@ -141,8 +142,8 @@ def _need(flow: Flow, evidence: Evidence) -> str:
 
 def _service(exchange: Exchange, flow: Flow, evidence: Evidence) -> Object | None:
     """Return the Service for whose pods a flow stands, or None."""
-    if is_controller(dict(flow.source.pod or {})):
-        return backend_at(flow.destination.ip, flow.destination.port, evidence)
+    if (needed := evidence.derived(backends).get(flow.source.ip)) is not None:
+        return needed.get((flow.destination.ip, flow.destination.port), ("", None))[1]
     frontend = frontend_of(exchange, evidence)
     return frontend.service if frontend else None
 

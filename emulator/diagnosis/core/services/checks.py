@@ -18,15 +18,12 @@ from podwire.emulator.diagnosis.core.objects import (
 from podwire.emulator.diagnosis.core.selectors import selected
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
-from podwire.emulator.diagnosis.core.services.ingresses import (
-    backend_mismatch,
-    class_problem,
-    is_needed,
-    routes_of,
-)
+from podwire.emulator.diagnosis.core.services.ingresses import backend_mismatch, class_problem
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
+from podwire.emulator.diagnosis.core.services.proxies import is_needed
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
 from podwire.emulator.kube.apimachinery.objects import items, namespace_of
+from podwire.emulator.userland.ingress.core.routes import routes_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -78,7 +75,7 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
 
 
 def _is_valid(found: Finding, service: Object, evidence: Evidence) -> bool:
-    """Whether a Service may lack endpoints on purpose; not if an Ingress needs it."""
+    """Whether a Service may lack endpoints on purpose; not if an Ingress or a route needs it."""
     selector = {"matchLabels": service["spec"].get("selector")}
     jobs = selected("CronJob", namespace_of(service), selector, evidence)
     is_idle = found.kind in _IDLE or (found.kind in _OF_SELECTORS and any(jobs))

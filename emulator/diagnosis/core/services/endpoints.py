@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
@@ -28,7 +29,6 @@ from podwire.emulator.diagnosis.core.objects import (
     port_key,
     ports_of,
     protocol_of,
-    quoted,
     selected_pods,
     show,
     slices_of,

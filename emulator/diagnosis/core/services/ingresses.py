@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.finding import (
@@ -14,7 +14,6 @@ from podwire.emulator.diagnosis.core.finding import (
 )
 from podwire.emulator.diagnosis.core.objects import (
     container_ports,
-    endpoints_of,
     external_addresses,
     label,
     listed,
@@ -31,98 +30,29 @@ from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why
 from podwire.emulator.diagnosis.core.services.traffic import unassigned
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
-from podwire.emulator.userland.ingress.core.rules import (
-    CLASS_ANNOTATION,
-    DEFAULT_CLASS,
-    PREFIX,
-    is_ours,
-    options_of,
+from podwire.emulator.userland.ingress.core.routes import (
+    PROTOCOL,
+    Route,
+    arguments_of,
+    is_controller,
+    routes_at,
+    routes_of,
+    wanted_class,
 )
+from podwire.emulator.userland.ingress.core.rules import DEFAULT_CLASS, PREFIX, is_ours, options_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
     from podwire.emulator.kube.counterfactuals import Path
 
 _CONTROLLER: Final = "k8s.io/ingress-nginx"
-_CONTROLLER_COMMAND: Final = "/nginx-ingress-controller"
-_PROTOCOL: Final = "backend-protocol"
 _GATEWAY_ERRORS: Final = (502, 503, 504)
-
-
-class Route(NamedTuple):
-    """A path of an Ingress; ``host`` is "" for any host, and ``field`` has the ``backend``."""
-
-    ingress: Object
-    host: str
-    path: str
-    path_type: str
-    backend: Object
-    field: Path
-
-    def matches(self, path: str) -> bool:
-        """Whether the route applies to a request's path."""
-        if self.path_type == "Exact":
-            return path == self.path
-        if self.path_type == "Prefix":
-            return f"{path}/".startswith(f"{self.path.rstrip('/')}/")
-        return path.startswith(self.path)
-
-
-def routes_of(ingress: Object) -> Iterator[Route]:
-    """Yield the paths of an Ingress, and its default backend as the path ``/`` of each host."""
-    rules = items(ingress, "spec", "rules")
-    for index, rule in enumerate(rules):
-        for at, each in enumerate(items(rule, "http", "paths")):
-            path, path_type = each.get("path") or "/", each.get("pathType", "")
-            field = "spec", "rules", index, "http", "paths", at, "backend"
-            yield Route(ingress, rule.get("host", ""), path, path_type, each["backend"], field)
-    if default := ingress["spec"].get("defaultBackend"):
-        for host in [rule.get("host", "") for rule in rules] or [""]:
-            yield Route(ingress, host, "/", "Prefix", default, ("spec", "defaultBackend"))
-
-
-def _arguments(pod: Object) -> list[str]:
-    containers = items(pod, "spec", "containers")
-    return [word for each in containers for word in (*items(each, "command"), *items(each, "args"))]
-
-
-def is_controller(pod: Object | None) -> bool:
-    """Whether a pod runs ingress-nginx."""
-    return pod is not None and _CONTROLLER_COMMAND in _arguments(pod)
 
 
 def _controllers(evidence: Evidence) -> Entries:
     """Index the pods of ingress-nginx by their arguments."""
     pods = filter(is_controller, evidence.all("Pod"))
-    return ((word.removesuffix("=true"), pod) for pod in pods for word in _arguments(pod))
-
-
-def backends(evidence: Evidence) -> list[tuple[Object, Object]]:
-    """Return the Services and ports that Ingresses name, each once."""
-    routes = (route for each in evidence.all("Ingress") for route in routes_of(each))
-    found = filter(None, (_existing_backend(each, evidence) for each in routes))
-    return [*{id(port): (service, port) for service, port in found}.values()]
-
-
-def _backends(evidence: Evidence) -> Entries:
-    """Index the Services that Ingresses name by their subjects, and by their endpoints."""
-    for service, port in backends(evidence):
-        yield subject("Service", service), service
-        yield from (((e.ip, e.port), service) for e in endpoints_of(service, port, evidence))
-
-
-def backend_at(ip: str, port: int, evidence: Evidence) -> Object | None:
-    """Return the Service that has an endpoint, if an Ingress sends requests to it."""
-    return next(iter(evidence.find(_backends, (ip, port))), None)
-
-
-def is_needed(service: Object, evidence: Evidence) -> bool:
-    """Whether an Ingress depends on a Service, as its backend or as that of its controller."""
-    about = subject("Service", service)
-    is_entrance = evidence.all("Ingress") and evidence.find(_entrances, about)
-    return bool(is_entrance or evidence.find(_backends, about))
+    return ((word.removesuffix("=true"), pod) for pod in pods for word in arguments_of(pod))
 
 
 def _about(
@@ -142,9 +72,7 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
     if is_published and "ingressClassName" not in ingress["spec"]:
         return None
     classes = evidence.all("IngressClass")
-    wanted = ingress["spec"].get("ingressClassName") or dig(
-        ingress, "metadata", "annotations", CLASS_ANNOTATION
-    )
+    wanted = wanted_class(ingress)
     known = [name_of(each) for each in classes]
     controllers = {dig(each, "spec", "controller") for each in classes}
     flag = f"--ingress-class={wanted}" if wanted else "--watch-ingress-without-class"
@@ -157,7 +85,7 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         why = f"its class {wanted} does not exist"
     cause = f"No controller serves Ingress {label(ingress)}: {why}"
     cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
-    choice = similar(wanted or "", known) or (known[0] if len(controllers) == 1 else "")
+    choice = similar(wanted, known) or (known[0] if len(controllers) == 1 else "")
     remedy = f"Set ingressClassName to {choice}" if choice else "Name the class of a controller"
     path = "spec", "ingressClassName"
     return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy, path, choice)
@@ -174,7 +102,7 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     if named and (controller := dig(named, "spec", "controller")) != _CONTROLLER:
         cause += f": the controller {controller} of its class {name_of(named)} has published none"
         return _about(FindingKind.INGRESS_CLASS, ingress, cause, "Install it, or use another class")
-    for service in evidence.find(_entrances, None):
+    for service in evidence.find(entrances, None):
         if found := why_no_endpoints(service, evidence) or unassigned(service, evidence):
             return with_effect(found, cause)
         if not external_addresses(service):
@@ -185,7 +113,7 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     return None
 
 
-def _entrances(evidence: Evidence) -> Entries:
+def entrances(evidence: Evidence) -> Entries:
     """Index the Services of ingress-nginx by their subjects, and all of them by None."""
     for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
         for each in evidence.all("Service") if is_controller(workload["spec"]["template"]) else ():
@@ -194,20 +122,19 @@ def _entrances(evidence: Evidence) -> Entries:
                 yield from ((None, each), (subject("Service", each), each))
 
 
-def _existing_backend(route: Route, evidence: Evidence) -> tuple[Object, Object] | None:
+def existing_backend(route: Route, evidence: Evidence) -> tuple[Object, Object] | None:
     wanted = route.backend.get("service") or {}
     service = evidence.get("Service", wanted.get("name", ""), namespace_of(route.ingress)) or {}
-    requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
-    ports = (each for each in ports_of(service) if requested in (each.get("name"), each["port"]))
+    ports = (each for each in ports_of(service) if route.port in (each.get("name"), each["port"]))
     return next(((service, each) for each in ports), None)
 
 
 def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
     """Explain that a route's backend does not exist, or declares another protocol."""
-    if (backend := _existing_backend(route, evidence)) is None:
+    if (backend := existing_backend(route, evidence)) is None:
         return _missing_backend(route, evidence)
     service, port = backend
-    if not _uses_tls(route):
+    if not route.uses_tls:
         return None
     declared = (e for pod in selected_pods(service, evidence)[:1] for e in container_ports(pod))
     target = port.get("targetPort")
@@ -217,22 +144,18 @@ def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
     return _plain(route, f"port {port['port']} of Service {label(service)} is for plain HTTP")
 
 
-def _uses_tls(route: Route) -> bool:
-    return options_of(route.ingress).get(_PROTOCOL, "").upper() == "HTTPS"
-
-
 def _plain(route: Route, why: str) -> Finding:
     cause = (
-        f"Ingress {label(route.ingress)} has the annotation {PREFIX}{_PROTOCOL}: HTTPS, but {why}"
+        f"Ingress {label(route.ingress)} has the annotation {PREFIX}{PROTOCOL}: HTTPS, but {why}"
     )
-    path = "metadata", "annotations", PREFIX + _PROTOCOL
+    path = "metadata", "annotations", PREFIX + PROTOCOL
     return _about(FindingKind.INGRESS_BACKEND, route.ingress, cause, "Use plain HTTP", path, "HTTP")
 
 
 def why_tls_is_used(service: Object, evidence: Evidence) -> Finding | None:
     """Explain why the controller starts TLS with a Service that replies in plain text."""
     for route in (route for each in evidence.all("Ingress") for route in routes_of(each)):
-        if _uses_tls(route) and service in (_existing_backend(route, evidence) or ()):
+        if route.uses_tls and service in (existing_backend(route, evidence) or ()):
             return _plain(route, f"Service {label(service)} replies in plain text")
     return None
 
@@ -254,20 +177,21 @@ def _missing_backend(route: Route, evidence: Evidence) -> Finding | None:
         return _about(kind, ingress, cause, "Correct the backend", path, near)
     if not (ports := ports_of(service)):
         return None
-    requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
     has = listed(f"{e['port']} ({e['name']})" if e.get("name") else e["port"] for e in ports)
     cause = (
-        f"Ingress {label(ingress)} sends to port {requested} of Service {name}, "
+        f"Ingress {label(ingress)} sends to port {route.port} of Service {name}, "
         f"which has only {has}"
     )
-    meant = [each["port"] for each in ports if each.get("targetPort") == requested or not ports[1:]]
+    meant = [
+        each["port"] for each in ports if each.get("targetPort") == route.port or not ports[1:]
+    ]
     remedy = f"Set the backend's port to {listed(meant) or 'one of these'}"
     value = {"number": meant[0]} if len(meant) == 1 else None
     return _about(kind, ingress, cause, remedy, (*route.field, "service", "port"), value)
 
 
 def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
-    if (backend := _existing_backend(route, evidence)) is None:
+    if (backend := existing_backend(route, evidence)) is None:
         return _missing_backend(route, evidence)
     found = port_problem(*backend, evidence)
     return found and with_effect(found, f"Ingress {label(route.ingress)} cannot reach its backend")
@@ -276,10 +200,8 @@ def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
 def why_request_failed(host: str, path: str, status: int, evidence: Evidence) -> Finding | None:
     """Explain the error status with which the Ingress controller responded to a request."""
     ingresses = sorted(evidence.all("Ingress"), key=lambda e: e["metadata"]["creationTimestamp"])
-    routes = [route for each in ingresses for route in routes_of(each)]
-    hosts, host = [each.host for each in routes], host.lower()
-    server = next((each for each in (host, f"*.{host.partition('.')[2]}") if each in hosts), "")
-    candidates = [each for each in routes if each.host == server]
+    routes, host = [route for each in ingresses for route in routes_of(each)], host.lower()
+    hosts, candidates = [each.host for each in routes], routes_at(routes, host)
     served = [each for each in candidates if not class_problem(each.ingress, evidence)]
     path = path.partition("?")[0] or "/"
     matching = [each for each in served if each.matches(path)]

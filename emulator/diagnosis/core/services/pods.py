@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     condition,
@@ -13,7 +14,6 @@ from podwire.emulator.diagnosis.core.objects import (
     label,
     last_warning,
     machine_of,
-    quoted,
     subject,
 )
 from podwire.emulator.diagnosis.core.services.sockets import wrong_family
