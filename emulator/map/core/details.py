@@ -1,12 +1,17 @@
-"""Describes the selected machine, pod, Service, link, segment or group in tables."""
+"""Describes the selected machine, pod, Service, Gateway, link, segment or group in tables."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import objects
+from podwire.emulator.diagnosis.core.services.gateways import world_of
 from podwire.emulator.kube.apimachinery.labels import service_selects
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.kube.gateway.reasons import table_of
+from podwire.emulator.kube.gateway.tracing import describe_match, published
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.link_facts import device_state, nic_state, properties
@@ -40,6 +45,8 @@ def details(snapshot: Snapshot, selected: str, members: Collection[str] = ()) ->
         title, tables = f"Pod {objects.label(pod)}", _pod(pod, evidence)
     elif kind == "service" and (service := evidence.get("Service", second, first)):
         title, tables = f"Service {objects.label(service)}", _service(service, evidence)
+    elif kind == "gateway" and (gateway := evidence.get(f"Gateway.{GATEWAY_GROUP}", second, first)):
+        title, tables = f"Gateway {objects.label(gateway)}", _gateway(gateway, evidence)
     elif kind == "link" and first != second and {first, second} <= topology.by_name.keys():
         title, tables = f"Link between {first} and {second}", _link(first, second, evidence)
         if topology.is_routed:
@@ -206,6 +213,34 @@ def _service(service: Object, evidence: Evidence) -> list[Json]:
         _facts(facts),
         _table("Ports", ("Port", "Target", "Node port"), ports),
         _table("Endpoints", ("Pod", "Address", "State"), endpoints),
+    ]
+
+
+def _gateway(gateway: Object, evidence: Evidence) -> list[Json]:
+    table = table_of(evidence.derived(world_of), gateway)
+    facts = {"Class": dig(gateway, "spec", "gatewayClassName")}
+    facts["Address"] = ", ".join(published(gateway))
+    listeners = (
+        (e.name, f"{e.port}/{e.protocol}", e.hostname, e.problem.reason if e.problem else "")
+        for e in table.listeners
+    )
+    rules = []
+    for parent in table.parents:
+        hosts = ", ".join(dict.fromkeys(name for own in parent.hostnames.values() for name in own))
+        for rule, own in zip(items(parent.route, "spec", "rules"), parent.backends, strict=True):
+            matches = "; ".join(map(describe_match, items(rule, "matches") or [{}]))
+            backends = (
+                f"{e.name}:{e.port}"
+                + (f" weight {e.weight}" if own[1:] else "")
+                + (f" ({e.problem.reason})" if e.problem else "")
+                for e in own
+            )
+            served = parent.problem.reason if parent.problem else hosts
+            rules.append((objects.label(parent.route), served, matches, ", ".join(backends)))
+    return [
+        _facts(facts),
+        _table("Listeners", ("Name", "Port", "Host", "Problem"), listeners),
+        _table("Routes", ("Route", "Hosts", "Match", "Backends"), rules),
     ]
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import FindingKind
+from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -16,7 +17,7 @@ _OF_LINKS: Final = (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED, FindingKind
 
 
 def object_key(kind: str, obj: Object) -> str:
-    """Return the key of a pod or Service."""
+    """Return the key of a pod, Service or Gateway."""
     return key(kind, obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
 
 
@@ -28,8 +29,8 @@ def link_key(one: str, other: str) -> str:
 def finding_key(finding: Finding) -> str:
     """Return the key of what a finding is about, or "" if that is not on the map."""
     kind, name, namespace = finding.subject
-    if kind in ("Pod", "Service"):
-        return key(kind.lower(), name, namespace)
+    if kind in ("Pod", "Service", f"Gateway.{GATEWAY_GROUP}"):
+        return key(kind.partition(".")[0].lower(), name, namespace)
     machine = name if kind == "Machine" else finding.node
     if machine and finding.peer and finding.kind in _OF_LINKS:
         return link_key(machine, finding.peer)

@@ -87,6 +87,9 @@ def path_of(traced: Traced) -> ProbePath:
     for stage in traced.path:
         if stage["kind"] == "proxy" and traced.attempt.backend:
             client = traced.attempt.backend.client
+        elif stage["kind"] in ("listener", "request"):
+            client = (stage["kind"] == "listener" and traced.attempt.proxy) or traced.attempt.client
+            client = traced.attempt.backend.client if traced.attempt.backend else client
         start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
         is_at_client = stage["before"] is None
         stops = [start] if is_at_client else [*_stops(stage, pods, veths)] or [Stop(stage["node"])]

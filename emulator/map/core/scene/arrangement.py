@@ -136,7 +136,7 @@ class Layout:
             if name in self.inside:
                 return ports(box, self.boxes[self.homes[name]], "lr")
             kind = name.partition("/")[0]
-            return ports(box, box, {"service": "b", "pod": "tb"}.get(kind, sides))
+            return ports(box, box, {"service": "b", "gateway": "b", "pod": "tb"}.get(kind, sides))
 
         area, lines = self.space.area.grown(-4), self.space.lines
         corners = route(area, self.obstacles, lines, ports_of(one), ports_of(other))

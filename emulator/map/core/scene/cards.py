@@ -245,7 +245,7 @@ def _service(service: Service, box: Box) -> Element:
     half = box.h / 2
     outline = f"M{box.x:.1f} {box.cy}l13-{half}H{box.right - 13:.1f}l13 {half}l-13 {half}"
     # Without pods, a Service may have other endpoints, as that of the API server has.
-    count = sum(service.endpoints.values())
+    count = sum(up for name, up in service.endpoints.items() if name.startswith("pod/"))
     ready = f", {counted(count, 'ready pod')}" if service.endpoints else ""
     top = box.cy - len(service.addresses) * arrangement.LINE / 2
     lines = [
@@ -254,8 +254,8 @@ def _service(service: Service, box: Box) -> Element:
     ]
     return selectable(
         service.key,
-        f"Service {service.key.partition('/')[2]}, {', '.join(service.addresses)}{ready}",
-        f"service{' system' if service.is_system else ''}",
+        f"{service.kind} {service.key.partition('/')[2]}, {', '.join(service.addresses)}{ready}",
+        f"service{' system' * service.is_system}{' gateway' * (service.kind == 'Gateway')}",
         path(f"{outline}H{box.x + 13:.1f}z", "body"),
         text(service.name, box.cx, top - 1, "medium strong middle name", box.w - 26),
         *lines,

@@ -6,9 +6,16 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished
-from podwire.emulator.diagnosis.core.objects import condition, external_addresses, machine_of
+from podwire.emulator.diagnosis.core.families import only
+from podwire.emulator.diagnosis.core.objects import condition, external_addresses, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import sides
+from podwire.emulator.diagnosis.core.services.gateways import world_of
 from podwire.emulator.diagnosis.core.services.pods import is_ready
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
+from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
+from podwire.emulator.kube.gateway.reasons import table_of
+from podwire.emulator.kube.gateway.tracing import backends_of, proxies_of, published
 from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
@@ -33,6 +40,8 @@ class State(NamedTuple):
     tone: str
 
 
+# The lines for routes in a Gateway's box.
+MAX_ROUTE_LINES: Final = 2
 _STATES: Final = {
     each.name: each
     for each in (
@@ -68,14 +77,15 @@ class Pod(NamedTuple):
 
 
 class Service(NamedTuple):
-    """A Service; ``endpoints`` has the readiness of each of its pods, by key."""
+    """A Service or a Gateway; ``endpoints`` has the readiness of its pods and backends, by key."""
 
     key: str
     name: str
-    # The cluster IPs with the ports, and then the external addresses.
+    # The cluster IPs with the ports, and then the external addresses; or a Gateway's routes.
     addresses: tuple[str, ...]
     endpoints: Mapping[str, bool]
     is_system: bool
+    kind: str = "Service"
 
 
 class LinkFault(NamedTuple):
@@ -111,11 +121,11 @@ def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
         if flow.has_failed and flow.client.startswith(key("pod", namespace) + "/"):
             wanted.update(flow[:3])
 
-    def shown(kind: str) -> Iterable[tuple[str, list[Object]]]:
+    def shown(kind: str, prefix: str = "") -> Iterable[tuple[str, list[Object]]]:
         """Return each object as each IP version sees it."""
         found: dict[str, list[Object]] = {}
         for each in (obj for seen in views_of(evidence) for obj in seen.all(kind)):
-            name = object_key(kind.lower(), each)
+            name = object_key(prefix or kind.lower(), each)
             if namespace in ("", each["metadata"].get("namespace")) or name in wanted:
                 found.setdefault(name, []).append(each)
         return found.items()
@@ -139,6 +149,8 @@ def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
         pods_on.setdefault(pod.machine, []).append(pod)
     endpoints = _endpoints(evidence.origin or evidence)
     services = [_service(name, each, endpoints.get(name, {})) for name, each in shown("Service")]
+    if gateways := dict(shown(f"Gateway.{GATEWAY_GROUP}", "gateway")):
+        services += (_gateway(name, each[0], evidence) for name, each in gateways.items())
     services.sort(key=lambda each: (each.is_system, each.key))
     by_key = {each.key: each for each in services}
     is_dual = len(evidence.versions) > 1
@@ -249,5 +261,28 @@ def _service(name: str, views: list[Object], endpoints: Mapping[str, bool]) -> S
         addresses.append(f"LB {external or 'pending'}")
     elif external:
         addresses.append(f"external {external}")
-    is_system = meta.get("namespace") == "kube-system" or name == "service/default/kubernetes"
+    is_system = meta.get("namespace") in ("kube-system", PROXY_NAMESPACE)
+    is_system |= name == "service/default/kubernetes"
     return Service(name, meta["name"], tuple(dict.fromkeys(addresses)), endpoints, is_system)
+
+
+def _gateway(name: str, gateway: Object, evidence: Evidence) -> Service:
+    world = evidence.derived(world_of)
+    table, pods = table_of(world, gateway), evidence.pods_by_address
+    proxies = sorted(proxies_of(world, gateway) & pods.keys())
+    ends = {object_key("pod", pods[each]): True for each in proxies}
+    routes: dict[str, dict[str, None]] = {label(each.route): {} for each in table.parents}
+    for route, each in backends_of(table):
+        routes[label(route)][each.name] = None
+        ends[key("service", each.name, each.namespace)] = bool(each.endpoints)
+    accepted = {label(each.route) for each in table.parents if each.hostnames}
+    lines = [
+        f"{route} → {', '.join(own) or ('no backend' if route in accepted else 'not accepted')}"
+        for route, own in routes.items()
+    ]
+    if lines[MAX_ROUTE_LINES:]:
+        lines[MAX_ROUTE_LINES - 1 :] = [f"+{len(lines) - MAX_ROUTE_LINES + 1} routes"]
+    ports = ",".join(dict.fromkeys(str(each.port) for each in table.listeners))
+    own = only(published(gateway), evidence.version) or published(gateway)
+    address = join_host_port(own[0], ports) if own else "pending"
+    return Service(name, f"Gateway {name_of(gateway)}", (address, *lines), ends, False, "Gateway")

@@ -137,7 +137,7 @@ def _chosen(places: Layout, selected: str) -> set[str]:
     kind, _, name = selected.partition("/")
     if kind == "link":
         return {key("machine", each) for each in name.split("/")}
-    if kind not in ("machine", "pod", "service") or not places.shown(selected):
+    if kind not in ("machine", "pod", "service", "gateway") or not places.shown(selected):
         return set()
     pods = places.inventory.pods_on.get(name, ()) if kind == "machine" else ()
     return {selected, *(each.key for each in pods)}

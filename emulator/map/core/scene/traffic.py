@@ -44,18 +44,19 @@ def byte_rate(bytes_per_s: float) -> str:
 
 
 def endpoints(layout: Layout, chosen: set[str], arrows: Arrows) -> Iterator[Element]:
-    """Yield a line from each Service to those of its pods to which no arrow leads."""
+    """Yield a line from each Service or Gateway to those of its ends to which no arrow leads."""
     lines = set()
     for service in layout.inventory.services.values():
         if service.key not in layout.boxes:
             continue
         for pod, is_ready in service.endpoints.items():
             end, is_selected = layout.shown(pod), service.key in chosen or pod in chosen
-            if end and (is_selected or not service.is_system):
+            if end and end != service.key and (is_selected or not service.is_system):
                 lines.add((service.key, end, is_ready, is_selected))
     shows_all = len(lines) <= MAX_ENDPOINT_LINES
     for start, end, is_ready, is_selected in sorted(lines):
-        is_wanted = is_selected or (shows_all and end in layout.inventory.pods)
+        is_single = end in layout.inventory.pods or end in layout.inventory.services
+        is_wanted = is_selected or (shows_all and is_single)
         if is_wanted and (start, end) not in arrows and (corners := layout.connect(start, end)):
             style = "" if is_ready else " unready"
             if chosen:
