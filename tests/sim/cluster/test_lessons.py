@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 # The longest repair interval of any daemon in the lessons' clusters is Calico's resync (5 minutes).
 FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60
-# No resync sets a router's interface up or edits a DaemonSet, and these clusters cost more to run.
-SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25, "ipv6": 0.25}
+# No resync sets a router's interface up or edits the user's objects, and these clusters cost more.
+SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25, "ipv6": 0.25, "gateway": 0.25}
 
 # What both ``trace`` and ``diagnose`` must report for each lesson's fault.
 CAUSES = {
@@ -39,6 +39,7 @@ CAUSES = {
     "uplink": "eth1",
     "interface": "eth0",
     "ipv6": "node-1's firewall drops ICMPv6 neighbor discovery",
+    "gateway": "HTTPRoute shop is not accepted by Gateway infra/edge",
 }
 
 

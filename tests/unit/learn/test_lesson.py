@@ -31,7 +31,7 @@ def check(**fields: Any) -> dict[str, Any]:
 
 def test_every_built_in_lesson_is_listed_and_documented() -> None:
     assert {*catalog.DIRECTORY.iterdir()} == {*catalog.FILES.values()}
-    names = "overlay services dns policies bgp gossip mtu conntrack uplink interface ipv6"
+    names = "overlay services dns policies bgp gossip mtu conntrack uplink interface ipv6 gateway"
     assert " ".join(catalog.NAMES) == names
     for name in catalog.NAMES:
         lesson = parse(catalog.read_source(name), name)
