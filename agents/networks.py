@@ -46,26 +46,6 @@ _PRESETS: Final = {
     "coreos": "flannel",
     "calico": "calico",
 }
-# The last two parts of the image names in upstream's manifests → their network.
-_IMAGES: Final = {
-    **{
-        f"{owner}/{name}": "flannel"
-        for owner in ("flannel-io", "flannel", "flannelcni", "coreos")
-        for name in ("flannel", "flannel-cni-plugin")
-    },
-    **{f"calico/{x}": "calico" for x in ("calico", "node", "cni", "kube-controllers", "typha")},
-    **{f"{x}/weave-{y}": "weave" for x in ("weaveworks", "rajchaudhuri") for y in ("kube", "npc")},
-    # These networks are not built in, so their images get no placeholders.
-    "cilium/cilium": "cilium",
-    "antrea/antrea-agent-ubuntu": "antrea",
-    "cloudnativelabs/kube-router": "kube-router",
-    "kindest/kindnetd": "kindnet",
-}
-# How ``podwire kind`` selects a network.
-KIND_OPTIONS: Final = {
-    "flannel": "with podwire kind and without disableDefaultCNI",
-    "calico": "with podwire kind and disableDefaultCNI: true",
-}
 # Verb of the command line → its module and its one-line help.
 _VERBS: Final = {
     "calicoctl": (".calico.parts.calicoctl", "run calicoctl against a Calico cluster"),
@@ -95,12 +75,6 @@ def find(name: str) -> type[Network]:
         known = ", ".join(installed())
         raise UsageError(f"network: {name!r} is not a known network ({known})")
     return _checked(others[name])
-
-
-def of_image(image: str) -> str:
-    """Return the network to which a container image belongs, from any registry, or ""."""
-    *path, last = image.partition("@")[0].split("/")
-    return _IMAGES.get("/".join((*path[-1:], last.partition(":")[0])), "")
 
 
 def installed() -> tuple[str, ...]:

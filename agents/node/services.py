@@ -8,7 +8,6 @@ import dataclasses
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents import networks
 from podwire.agents.cni.portmap import WithHostPorts
 from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
@@ -21,6 +20,7 @@ from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.node.speaker import Speaker
 from podwire.agents.node.units.processes import list_process
 from podwire.agents.pod_network import LEAVE_S, Machine
+from podwire.agents.pod_network.installations import BUILT_IN, of_image
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.kube.client.announcements import uses_bgp
 from podwire.emulator.net.addr import format_ip
@@ -361,7 +361,7 @@ class Services:
         """Return the image of a system container, or the placeholder for a network's image."""
         if self.system_pods is not None and (own := self.system_pods.image_of(pod, spec)):
             return own
-        if (installed := networks.of_image(spec.image)) not in networks.NAMES:
+        if (installed := of_image(spec.image)) not in BUILT_IN:
             return None
         from podwire.agents.node.system_pods.placeholders import placeholder
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents import networks
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
@@ -19,6 +18,36 @@ if TYPE_CHECKING:
 
 IDLE: Final = "network-idle"
 NOT_APPLIED: Final = "setting-not-applied"
+# The last two parts of the image names in upstream's manifests → their network.
+_IMAGES: Final = {
+    **{
+        f"{owner}/{name}": "flannel"
+        for owner in ("flannel-io", "flannel", "flannelcni", "coreos")
+        for name in ("flannel", "flannel-cni-plugin")
+    },
+    **{f"calico/{x}": "calico" for x in ("calico", "node", "cni", "kube-controllers", "typha")},
+    **{f"{x}/weave-{y}": "weave" for x in ("weaveworks", "rajchaudhuri") for y in ("kube", "npc")},
+}
+# The networks whose images run as placeholders.
+BUILT_IN: Final = frozenset(_IMAGES.values())
+_OTHER_IMAGES: Final = {
+    "cilium/cilium": "cilium",
+    "antrea/antrea-agent-ubuntu": "antrea",
+    "cloudnativelabs/kube-router": "kube-router",
+    "kindest/kindnetd": "kindnet",
+}
+# How ``podwire kind`` selects a network.
+_KIND_OPTIONS: Final = {
+    "flannel": "with podwire kind and without disableDefaultCNI",
+    "calico": "with podwire kind and disableDefaultCNI: true",
+}
+
+
+def of_image(image: str) -> str:
+    """Return the network to which a container image belongs, from any registry, or ""."""
+    *path, last = image.partition("@")[0].split("/")
+    name = "/".join((*path[-1:], last.partition(":")[0]))
+    return _IMAGES.get(name) or _OTHER_IMAGES.get(name, "")
 
 
 class Running(NamedTuple):
@@ -31,9 +60,9 @@ class Running(NamedTuple):
         """Return why a network's pods that are not system pods have no effect, and the remedy."""
         if installed != self.network:
             cause = f"{installed} is idle, because this cluster runs the built-in {self.network}"
-            if installed not in networks.NAMES:
+            if installed not in BUILT_IN:
                 return cause, f"Podwire does not emulate {installed}; delete its manifest"
-            kind = networks.KIND_OPTIONS.get(installed)
+            kind = _KIND_OPTIONS.get(installed)
             remedy = f"To use {installed}, create the cluster with --network {installed}"
             return cause, f"{remedy} --system-pods" + (f", or {kind}" if kind else "")
         cause = f"the built-in {installed} already runs and does not follow this manifest"
@@ -48,7 +77,7 @@ class Running(NamedTuple):
         if (namespace, name) in self.system_pods:
             return
         containers = items(daemon_set, "spec", "template", "spec", "containers")
-        found = (networks.of_image(str(each.get("image"))) for each in containers)
+        found = (of_image(str(each.get("image"))) for each in containers)
         for installed in filter(None, dict.fromkeys(found)):
             clause, remedy = self.explain(installed)
             cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
@@ -61,8 +90,9 @@ def without_effect(
 ) -> Iterator[Reason]:
     """Yield the manifests and the edits of system pods' ConfigMaps that no daemon has applied."""
     running = Running(network, dict.fromkeys((each["namespace"], each["name"]) for each in states))
-    for daemon_set in daemon_sets:
-        yield from running.reasons(daemon_set)
+    for reason in (each for daemon_set in daemon_sets for each in running.reasons(daemon_set)):
+        # The report of diagnose shows only the cause of a note.
+        yield reason._replace(cause=f"{reason.cause} {reason.remedy}.")
     for each in (each for each in states if each["unapplied"]):
         cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
         remedy = "To apply the change, restart them"

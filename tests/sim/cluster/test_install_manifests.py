@@ -73,7 +73,7 @@ async def ready(cluster: Cluster) -> dict[str, bool]:
 async def notes(cluster: Cluster) -> dict[str, str]:
     found = await cluster.diagnose(notes=True)
     assert all(each.is_note for each in found), found
-    return {each.kind: f"{each.cause} {each.remedy}" for each in found}
+    return {each.kind: each.cause for each in found}
 
 
 @cluster_of("flannel", system_pods=True)

@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 
-from podwire.agents import networks
 from podwire.agents.controllers.notemulated.core import findings
-from podwire.agents.pod_network.installations import Running
+from podwire.agents.pod_network.installations import Running, of_image
 
 
 @pytest.mark.parametrize(
@@ -22,7 +21,7 @@ from podwire.agents.pod_network.installations import Running
     ],
 )
 def test_images_are_recognized_in_any_registry(image: str, network: str) -> None:
-    assert networks.of_image(image) == network
+    assert of_image(image) == network
 
 
 @pytest.mark.parametrize(
