@@ -100,7 +100,12 @@ class GossipDaemon(asyncio.DatagramProtocol):
         self._socket, _ = await self._network.create_datagram_endpoint(
             lambda: self, (self._ip, port)
         )
-        server = await self._network.start_server(self._accept, self._ip, port)
+        try:
+            server = await self._network.start_server(self._accept, self._ip, port)
+        except BaseException:
+            self._socket.close()
+            self._socket = None
+            raise
         try:
             self.update()
             await server.serve_forever()

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import KubeletBehavior, Tools
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import PulledImage
 
 KUBELET_PORT: Final = 10250
@@ -95,6 +96,8 @@ class KubeletConfig:
     host_paths: tuple[str, ...] = ()
     # Returns the image of a container that runs daemons of the node; None for other containers.
     system_image: Callable[[PodSpec, ContainerSpec], PulledImage | None] | None = None
+    # Runs MetalLB's speaker for a container in the node's network namespace.
+    run_speaker: Program | None = None
     # Returns the node's metrics, which /metrics serves with the kubelet's.
     node_metrics: Callable[[], Iterable[Metric]] = tuple
 

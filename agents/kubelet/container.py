@@ -143,6 +143,7 @@ class Container:
     # In the node's table of processes.
     pid: int = 0
     watches: ClusterWatches | None = None
+    run_speaker: Program | None = None
     # Records an Event about something that is not emulated.
     warn: Callable[[str], None] = lambda text: None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
@@ -336,6 +337,7 @@ class Container:
             run=self.execute,
             cwd=self._directory,
             watches=self.watches,
+            run_speaker=self.run_speaker,
             name_servers=self.sandbox.name_servers,
         )
 

@@ -1,4 +1,4 @@
-"""The speaker of one node: follows Services and MetalLB's objects, and configures BGP sessions.
+"""The BGP half of one node's speaker: follows Services and MetalLB's objects, and has sessions.
 
 It only connects, and accepts no routes.  Each collection is watched from when it first matters, so
 a node without peers has one watch.
@@ -13,19 +13,30 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.bird.core.events import SessionDown, SessionUp
 from podwire.agents.bird.wire_speaker import WireSpeaker
 from podwire.agents.metallb.core.speaker import protocol_name, speaker_config
+from podwire.agents.metallb.state import BGP, Announced
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.host.control.wants import Wants, restart_command, session
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.announcements import BGP_PEERS, TAKEN, established_peers
+from podwire.emulator.kube.client.announcements import (
+    BGP_PEERS,
+    TAKEN,
+    addresses_of,
+    established_peers,
+)
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of, labels_of, service_key_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.kube.metallb import kinds
-from podwire.emulator.kube.metallb.advertising import peers_of, routes_of, serving_nodes
+from podwire.emulator.kube.metallb.advertising import (
+    is_eligible,
+    peers_of,
+    routes_of,
+    serving_nodes,
+)
 from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import format_ip, needs_scope
 from podwire.emulator.net.faults import SPEAKER
@@ -36,6 +47,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.events import Event
     from podwire.agents.metallb.core.speaker import Rejected
+    from podwire.agents.metallb.state import SpeakerState
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
@@ -80,6 +92,7 @@ class SpeakerNode:
     sockets: StackNetwork
     servers: ServerNetwork | None
     name_of: Callable[[int], str]
+    state: SpeakerState
 
 
 class BgpSpeaker:
@@ -98,12 +111,17 @@ class BgpSpeaker:
             notices=env.server(API_SERVER),
             network=self._node.servers,
         )
+        state = self._node.state
         try:
             async with client, asyncio.TaskGroup() as group:
                 self._run = _Run(self._node, env, client, group)
+                state.watchers.append(self._run.state_changed)
                 await self._run.follow()
         finally:
+            if self._run is not None:
+                state.watchers.remove(self._run.state_changed)
             self._run = None
+            state.set_announced(BGP, {})
 
     def prepare_kill(self) -> None:
         """End the sessions without a NOTIFICATION, as the death of the process would."""
@@ -179,6 +197,8 @@ class _Run:
         self._routers: Sequence[Peer] = ()
         self.peers: Sequence[Peer] = ()
         self.rejected: list[Rejected] = []
+        # Whether the node may have sessions, and whether it may announce, at the last update.
+        self._permissions = (True, True)
 
     async def follow(self) -> None:
         self._group.create_task(self._shared.run(), name="speaker.informers")
@@ -273,8 +293,19 @@ class _Run:
 
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         self._unreported.set()
+        self.state_changed()
         if old is None or new is None or labels_of(old) != labels_of(new):
             self._stale.set()
+
+    def state_changed(self) -> None:
+        """Update the sessions if the speaker's pod or the Node's state requires it."""
+        if self._current_permissions() != self._permissions:
+            self._stale.set()
+
+    def _current_permissions(self) -> tuple[bool, bool]:
+        state, nodes = self._node.state, self._list(NODES)
+        ignores = state.options is not None and state.options.ignores_exclusion
+        return state.is_active, all(is_eligible(each, ignores_exclusion=ignores) for each in nodes)
 
     def _slice_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         services = self._informers[SERVICES].lister
@@ -286,8 +317,9 @@ class _Run:
         objects = [each for resource in kinds.RESOURCES for each in self._list(resource)]
         config = read_config(objects, node.defaults)
         labels = next(map(labels_of, self._list(NODES)), {})
-        peers = peers_of(config, labels, self._routers)
-        routes = self._routes(config, labels, peers)
+        is_active, may_announce = self._permissions = self._current_permissions()
+        peers = peers_of(config, labels, self._routers) if is_active else []
+        routes = self._routes(config, labels, peers if may_announce else [])
         self.peers = peers
         self._unreported.set()
         if self.bgp is None and not peers:
@@ -309,6 +341,7 @@ class _Run:
         found: list[Route] = []
         established = self._established(peers)
         former, self._announced = self._announced, {}
+        services = {}
         for service in self._list(SERVICES):
             key = key_of(service)
             slices = self._informers[ENDPOINTSLICES].lister.by_index(_BY_SERVICE, key)
@@ -317,11 +350,14 @@ class _Run:
             found += routes
             if received := {x.prefix for x in routes if any(map(x.is_for, established))}:
                 self._announced[key] = sorted(received)
+                names = sorted(x.name for x in established if any(y.is_for(x) for y in routes))
+                services[key] = Announced(addresses_of(service), tuple(names))
                 if self._announced[key] != former.get(key):
                     self._report(service)
         for key in former:
             if key not in self._announced:
                 self._env.log_event("Service withdrawn", key)
+        self._node.state.set_announced(BGP, services)
         return found
 
     def _report(self, service: Object) -> None:

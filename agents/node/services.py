@@ -38,11 +38,12 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubeproxy.proxier import Proxier
     from podwire.agents.metallb.daemon import BgpSpeaker
+    from podwire.agents.metallb.state import SpeakerState
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
-    from podwire.agents.pod_network import DaemonEnv, NodeNetwork
+    from podwire.agents.pod_network import Daemon, DaemonEnv, NodeNetwork
     from podwire.agents.router.speakers import RouterSpeakers
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.role import RoleEnv
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.image import PulledImage
 
     RunNetwork = Callable[[DaemonEnv], Coroutine[Any, Any, None]]
@@ -94,6 +96,9 @@ class Services:
         self.bgp_speaker: BgpSpeaker | None = None
         # Set when a Service is to be announced by BGP.
         self._needs_bgp = asyncio.Event()
+        # Set when a Service is to be announced in any way, or a speaker pod runs.
+        self._needs_speaker = asyncio.Event()
+        self._speaker.on_change = self._needs_speaker.set
         self.router: RouterSpeakers | None = None
         if config.machine.speaks_bgp:
             from podwire.agents.router.speakers import RouterSpeakers
@@ -207,11 +212,40 @@ class Services:
                 await until_others_are_used(config.kubeconfig_of("kubeadm"), uplink.servers)
             group.create_task(self._run_kubelet(pods), name="kubelet")
             group.create_task(self._speaker.run(), name="node.speaker")
+            group.create_task(self._run_layer_2_speaker(), name="node.layer-2")
             await self._run_bgp_speaker(pods)
+
+    @cached_property
+    def _speaker_state(self) -> SpeakerState:
+        from podwire.agents.metallb.state import SpeakerState
+
+        return SpeakerState()
+
+    async def _supervise_speaker(
+        self, half: Daemon, before_kill: Callable[[], None] | None = None
+    ) -> None:
+        self.units[SPEAKER] = self.faults.programs.unit(SPEAKER)
+        env = dataclasses.replace(self._env.child(SPEAKER), on_ready=lambda info: None)
+        await self.faults.programs.supervise(SPEAKER, env, half, before_kill)
+
+    async def _run_layer_2_speaker(self) -> None:
+        await self._needs_speaker.wait()
+        from podwire.agents.metallb.layer2 import run_layer_2
+        from podwire.agents.node.units.layer2_speaker import layer_2_node
+
+        node = layer_2_node(self._config, self._uplink, self._speaker, self._speaker_state)
+        await self._supervise_speaker(lambda env: run_layer_2(node, env))
+
+    async def _run_speaker_container(self, ctx: ContainerContext) -> int:
+        from podwire.agents.node.units.layer2_speaker import run_container
+
+        self._needs_speaker.set()
+        journal = self.faults.programs.unit(SPEAKER).journal
+        return await run_container(ctx, self._speaker_state, journal)
 
     async def _run_bgp_speaker(self, pods: NodeNetwork) -> None:
         """Run MetalLB's speaker; where it rarely has peers, only once a Service uses BGP."""
-        config, programs = self._config, self.faults.programs
+        config = self._config
         if pods.peers_with_routers or not config.topology.is_routed:
             await self._needs_bgp.wait()
         from podwire.agents.node.units.bgp_speaker import create_speaker
@@ -221,11 +255,11 @@ class Services:
             self._kernel,
             self._uplink,
             self._needs_bgp,
+            self._speaker_state,
             peers_with_routers=pods.peers_with_routers,
         )
-        self.bgp_speaker, self.units[SPEAKER] = speaker, programs.unit(SPEAKER)
-        env = dataclasses.replace(self._env.child(SPEAKER), on_ready=lambda info: None)
-        await programs.supervise(SPEAKER, env, speaker.run, speaker.prepare_kill)
+        self.bgp_speaker = speaker
+        await self._supervise_speaker(speaker.run, speaker.prepare_kill)
 
     def _service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         if new is not None and uses_bgp(new):
@@ -341,7 +375,10 @@ class Services:
             self.faults,
         )
         kubelet = dataclasses.replace(
-            kubelet, node_metrics=self._metrics, system_image=self._system_image
+            kubelet,
+            node_metrics=self._metrics,
+            system_image=self._system_image,
+            run_speaker=self._run_speaker_container,
         )
         # The containers are tasks of the kubelet, so a fault only closes its gate.
         env = self.units[KUBELET].attach(self._daemon_env("kubelet"))

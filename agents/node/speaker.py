@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.announcements import (
     addresses_of,
+    announced_condition,
     announcing_interfaces,
     announcing_node,
 )
@@ -17,6 +18,9 @@ from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.metallb.layer2 import Overrides
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -29,25 +33,57 @@ REPEATS: Final = 4
 
 
 class Speaker:
-    """Follows the Services' conditions; the addresses are on no interface."""
+    """Follows the Services' conditions, unless overridden; the addresses are on no interface."""
 
     def __init__(self, config: NodeConfig, namespace: NetNs, control: Connector) -> None:
         self._config = config
         self._ns = namespace
         self._control = control
         self._changed = asyncio.Event()
-        # Each Service's addresses, and the names of the interfaces that answer for it.
-        self._by_service: dict[str, tuple[list[int], list[str]]] = {}
+        # The Services that have a condition, and what is called when they change.
+        self.services: dict[str, Object] = {}
+        self.on_change: Callable[[], None] = lambda: None
+        self._overrides: Overrides = {}
+        self._is_active = True
+        # Each Service's addresses, the interfaces that answer for it, and its condition's node.
+        self._by_service: dict[str, tuple[list[int], list[str], str]] = {}
         self._repeats: dict[int, asyncio.TimerHandle] = {}
 
     def service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of the Services' informer."""
-        key, wanted = key_of(new or old or {}), None
-        if new is not None and announcing_node(new) == self._config.kubernetes_name:
-            ips: list[int] = [*filter(None, map(address_or_none, addresses_of(new)))]
-            wanted = (ips, announcing_interfaces(new))
-        former = self._by_service.get(key)
-        if wanted == former:
+        key = key_of(new or old or {})
+        if new is not None and announced_condition(new):
+            self.services[key] = new
+        elif self.services.pop(key, None) is None:
+            return
+        self._update(key)
+        self.on_change()
+
+    def override(self, overrides: Overrides, *, is_active: bool, repeats: bool = False) -> None:
+        """Deviate from the conditions; ``repeats`` announces the addresses that stay again."""
+        if repeats or (overrides, is_active) != (self._overrides, self._is_active):
+            self._overrides, self._is_active = overrides, is_active
+            for key in self.services:
+                self._update(key, repeats=repeats)
+
+    def answered(self) -> Mapping[str, list[str]]:
+        """Return the interfaces of each Service for which the node answers; none means all."""
+        return {key: each[1] for key, each in self._by_service.items()}
+
+    def _wanted(self, key: str) -> tuple[list[int], list[str], str] | None:
+        if not self._is_active or (service := self.services.get(key)) is None:
+            return None
+        appointed = announcing_node(service)
+        overridden, interfaces = self._overrides.get(key, (None, None))
+        if overridden != appointed:
+            is_own = appointed == self._config.kubernetes_name
+            interfaces = announcing_interfaces(service) if is_own else None
+        ips: list[int] = [*filter(None, map(address_or_none, addresses_of(service)))]
+        return None if interfaces is None else (ips, interfaces, appointed)
+
+    def _update(self, key: str, *, repeats: bool = False) -> None:
+        wanted, former = self._wanted(key), self._by_service.get(key)
+        if wanted == former and not (repeats and wanted):
             return
         if wanted is None:
             del self._by_service[key]
@@ -62,7 +98,7 @@ class Speaker:
         resolver = self._ns.layer(ip).resolver
         resolver.stop_answering(ip)
         self._cancel(ip)
-        lists = [names for ips, names in self._by_service.values() if ip in ips]
+        lists = [names for ips, names, _ in self._by_service.values() if ip in ips]
         nics = [
             self._ns.device(nic.name)
             for nic in self._config.machine.interfaces
@@ -85,7 +121,7 @@ class Speaker:
 
     async def _report(self) -> None:
         address = str(self._config.control_socket.with_stem("supervisor"))
-        addresses = [*dict.fromkeys(ip for ips, _ in self._by_service.values() for ip in ips)]
+        addresses = [*dict.fromkeys(ip for ips, *_ in self._by_service.values() for ip in ips)]
         # A node that was started separately has no supervisor.
         with contextlib.suppress(PodwireError, OSError):
             async with SupervisorClient(address, self._control) as supervisor:

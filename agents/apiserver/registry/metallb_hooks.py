@@ -9,6 +9,7 @@ from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
+from podwire.emulator.kube.apimachinery.kinds.apps.deployment import KIND as DEPLOYMENT
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
@@ -43,8 +44,9 @@ class MetalLbHooks(CustomResourceHooks):
 
     def validate(self, new: Object, old: Object | None) -> None:
         """Reject what MetalLB's webhook rejects."""
+        from podwire.emulator.kube.metallb.installation import uses_frr
         from podwire.emulator.kube.metallb.objects import ConfigError
-        from podwire.emulator.kube.metallb.validation import validate
+        from podwire.emulator.kube.metallb.validation import validate, validate_for_frr
 
         if old is not None and (new.get("spec"), _labels(new)) == (old.get("spec"), _labels(old)):
             return
@@ -54,7 +56,10 @@ class MetalLbHooks(CustomResourceHooks):
             is_installed = self._objects.peek(SERVICE, namespace, _WEBHOOK_SERVICE) is not None
             if old is None and namespace != kinds.NAMESPACE and not is_installed:
                 raise ConfigError(f"resource must be created in {kinds.NAMESPACE} namespace")
-            validate(new, stored, [entry.obj for entry in cache.snapshot(NODE.directory)])
+            nodes = [entry.obj for entry in cache.snapshot(NODE.directory)]
+            validate(new, stored, nodes)
+            if any(uses_frr(entry.obj) for entry in cache.snapshot(DEPLOYMENT.directory)):
+                validate_for_frr(new, stored, nodes)
         except ConfigError as error:
             kind = "bgppeers" if new["kind"] == "BGPPeer" else new["kind"].lower()
             result = {"code": 403, "reason": "Forbidden", "message": str(error)}

@@ -1,44 +1,50 @@
 """Decides which nodes announce a LoadBalancer Service, by MetalLB's rules.
 
 In layer 2 mode, the condition that this module writes appoints the node, which is the same for both
-addresses of a dual-stack Service.  For BGP it only reports what each node's speaker decides from
-the same objects, and which sessions it has reported.
+addresses of a dual-stack Service; nodes that the speakers report as failed are passed over.  For
+BGP it only reports what each node's speaker decides from the same objects, and which sessions it
+has reported.
 """
 
 from __future__ import annotations
 
 import hashlib
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.text.phrases import abridged
-from podwire.emulator.kube.apimachinery.objects import condition_of, is_true
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     ANNOUNCED,
     BY_BGP,
     NO_COMMUNITY,
     NO_SESSION,
+    NO_SPEAKER,
     SEE_DIAGNOSE,
+    SPLIT,
     announcement,
     announcing_node,
     established_peers,
 )
 from podwire.emulator.kube.client.meta import format_time, labels_of, node_ips, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
-from podwire.emulator.kube.metallb import advertising
+from podwire.emulator.kube.metallb import advertising, roster
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence, Set
+    from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.metallb.installation import Installation
     from podwire.emulator.kube.metallb.model import Config, L2Advertisement, Labels
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.topology import Interface, Topology
 
 ASSIGNED: Final = "nodeAssigned"
+FAILED: Final = "announceFailed"
 # Reasons of the condition.
 SUCCESS: Final = "NodeAssigned"
 NO_SESSIONS: Final = "NoSession"
@@ -48,11 +54,16 @@ MAX_NAMED: Final = 8
 
 
 class Candidate(NamedTuple):
-    """A Node that can announce addresses; ``peers`` have an established session with it."""
+    """A Node that can announce addresses; ``peers`` have an established session with it.
+
+    ``failed`` are the nodes that its speaker considers failed.
+    """
 
     labels: Labels
     address: int | None = None
     peers: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()
+    has_speaker: bool = True
 
 
 class Cluster(NamedTuple):
@@ -70,31 +81,41 @@ class Cluster(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """The result for one protocol, as a part of the condition."""
+    """The result for one protocol, as a part of the condition; ``warning`` is for an Event."""
 
     message: str
     reason: str = "NoNodes"
+    ranking: roster.Ranking | None = None
+    warning: str = ""
 
 
-def can_announce(node: Object) -> bool:
+def can_announce(node: Object, *, ignores_exclusion: bool = False) -> bool:
     """Return whether a Node is a candidate: it is ready, has a network, and is not excluded."""
-    is_up = is_true(node, "Ready") and not is_true(node, "NetworkUnavailable")
-    return is_up and EXCLUDED not in labels_of(node)
+    is_eligible = advertising.is_eligible(node, ignores_exclusion=ignores_exclusion)
+    return is_eligible and is_true(node, "Ready")
 
 
-def candidate_of(node: Object) -> Candidate | None:
+def candidate_of(node: Object, installation: Installation | None = None) -> Candidate | None:
     """Return the facts of a Node that announcements depend on; None if it cannot announce."""
-    if not can_announce(node):
+    speakers = {} if installation is None else installation.speakers
+    if not can_announce(node, ignores_exclusion=speakers.get(name_of(node), False)):
         return None
     address = address_or_none(next(iter(node_ips(node)), ""))
-    return Candidate(labels_of(node), address, established_peers(node))
+    has_speaker = installation is None or name_of(node) in speakers
+    failed = roster.failed_speakers(node)
+    return Candidate(labels_of(node), address, established_peers(node), failed, has_speaker)
 
 
-def elect(nodes: Iterable[str], address: str) -> str:
-    """Return the node with the smallest SHA-256 of ``NODE#ADDRESS``, or "" if there is none."""
-    return min(
-        nodes, key=lambda node: hashlib.sha256(f"{node}#{address}".encode()).digest(), default=""
-    )
+def rank(scores: Mapping[str, int], address: str) -> list[str]:
+    """Order nodes by their preference, and then by the SHA-256 of ``NODE#ADDRESS``."""
+    hashes = {node: hashlib.sha256(f"{node}#{address}".encode()).digest() for node in scores}
+    return sorted(scores, key=lambda node: (-scores[node], hashes[node]))[: roster.MAX_RANKED]
+
+
+def ranking_of(service: Object, slices: Iterable[Object], cluster: Cluster) -> roster.Ranking:
+    """Return the candidates for a Service's layer 2 address."""
+    verdicts = decide(service, advertising.serving_nodes(slices), cluster)
+    return next((each.ranking for each in verdicts if each.ranking), {})
 
 
 def plan_announcement(
@@ -120,10 +141,11 @@ def plan_announcement(
         "lastTransitionTime": format_time(now),
     }
     patch = _patch(service, [*others, condition])
-    if (node := announcing_node(patch.body)) in ("", announcing_node(service)):
-        return Plan((patch,))
-    event = Emit(object_reference(service, SERVICES), "Normal", ASSIGNED, announcement(node))
-    return Plan((patch, event))
+    reference = object_reference(service, SERVICES)
+    events = [Emit(reference, "Warning", FAILED, x.warning) for x in verdicts if x.warning]
+    if (node := announcing_node(patch.body)) not in ("", announcing_node(service)):
+        events.append(Emit(reference, "Normal", ASSIGNED, announcement(node)))
+    return Plan((patch, *events))
 
 
 def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict]:
@@ -150,7 +172,9 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict
     every = "every node with a ready endpoint" if is_local else "every node"
     if not nodes:
         return [Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
-    verdicts = [_in_layer_2(l2, ip, nodes, cluster.topology, every)] if l2 else []
+    links = _Links(cluster.topology, ip)
+    in_layer_2 = partial(_in_layer_2, l2, ip, links, every)
+    verdicts = [_among_speakers(in_layer_2, nodes, _no_answer(ip))] if l2 else []
     if routed:
         text = f"the pod network is configured to announce {routed} with {BY_BGP}"
         return [*verdicts, Verdict(text, SUCCESS)]
@@ -160,8 +184,27 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
     if bgp:
-        verdicts.append(_by_bgp(service, serving, nodes, cluster))
+        by_bgp = partial(_by_bgp, service, serving, cluster)
+        verdicts.append(_among_speakers(by_bgp, nodes, _NO_ROUTE))
     return verdicts
+
+
+def _among_speakers(
+    judge: Callable[[Mapping[str, Candidate]], Verdict],
+    nodes: Mapping[str, Candidate],
+    silence: str,
+) -> Verdict:
+    """Decide among the nodes with a speaker; if none will do, name those that only lack one."""
+    usable = (SUCCESS, NO_SESSIONS)
+    running = {name: each for name, each in nodes.items() if each.has_speaker}
+    if (verdict := judge(running)).reason in usable or len(running) == len(nodes):
+        return verdict
+    lacking = [
+        x for x in sorted(nodes) if x not in running and judge({x: nodes[x]}).reason in usable
+    ]
+    if not lacking:
+        return judge(nodes)
+    return Verdict(f"{silence}: {NO_SPEAKER} {abridged(lacking, MAX_NAMED)}", "NoSpeaker")
 
 
 def _no_answer(ip: int) -> str:
@@ -171,17 +214,18 @@ def _no_answer(ip: int) -> str:
 def _in_layer_2(
     advertisements: Sequence[L2Advertisement],
     ip: int,
-    nodes: Mapping[str, Candidate],
-    topology: Topology | None,
+    links: _Links,
     every: str,
+    nodes: Mapping[str, Candidate],
 ) -> Verdict:
     """Elect one of the most preferred nodes that have a selected interface on the right link."""
     scores: dict[str, int] = {}
     limits: dict[str, list[str]] = {}
-    links = _Links(topology, ip)
-    for name, (labels, address, _) in nodes.items():
+    selected = []
+    for name, (labels, address, *_) in nodes.items():
         own = [each for each in advertisements if each.scope.has_node(labels)]
         usable = links.usable(address)
+        selected += [name] if own and usable else []
         if all(each.interfaces for each in own):
             usable = limits[name] = [x for x in usable if any(x in each.interfaces for each in own)]
         if usable:
@@ -190,10 +234,21 @@ def _in_layer_2(
     if not scores:
         where = f" on the link {links.segment}" if links.segment else ""
         why = f"{every} is unselected or not ready, or has no selected interface{where}"
-        return Verdict(f"{_no_answer(ip)}: {why}")
-    best = max(scores.values())
-    node = elect((name for name, score in scores.items() if score == best), format_ip(ip))
-    return Verdict(announcement(node, limits.get(node, ())), SUCCESS)
+        return Verdict(f"{_no_answer(ip)}: {why}", warning=_no_interface(selected, format_ip(ip)))
+    ranking = {name: limits.get(name, []) for name in rank(scores, format_ip(ip))}
+    node, *rivals = roster.owners({name: nodes[name].failed for name in ranking})
+    split = f"; {SPLIT} {abridged(rivals, MAX_NAMED)}" if rivals else ""
+    return Verdict(announcement(node, ranking[node]) + split, SUCCESS, ranking)
+
+
+def _no_interface(nodes: Sequence[str], address: str) -> str:
+    """Return MetalLB's warning for nodes that lack the selected interfaces, if there are any."""
+    if not nodes:
+        return ""
+    return (
+        f'the interfaces specified by LB IP "{address}" doesn\'t exist in assigned node '
+        f'"{rank(dict.fromkeys(nodes, 0), address)[0]}" with protocol "layer2"'
+    )
 
 
 class _Links:
@@ -223,10 +278,10 @@ def _covers(nic: Interface, ip: int | None) -> bool:
 
 
 def _by_bgp(
-    service: Object, serving: Set[str], nodes: Mapping[str, Candidate], cluster: Cluster
+    service: Object, serving: Set[str], cluster: Cluster, nodes: Mapping[str, Candidate]
 ) -> Verdict:
     config, speakers, has_routes, has_peers = cluster.config, [], False, False
-    for name, (labels, _, established) in sorted(nodes.items()):
+    for name, (labels, _, established, *_) in sorted(nodes.items()):
         routes = advertising.routes_of(config, service, serving, name, labels)
         peers = advertising.peers_of(config, labels)
         has_routes = has_routes or bool(routes)

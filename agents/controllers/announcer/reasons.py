@@ -16,7 +16,9 @@ from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
+    NO_SPEAKER,
     SEE_DIAGNOSE,
+    SPLIT,
     addresses_of,
     announced_condition,
     announcing_node,
@@ -25,15 +27,17 @@ from podwire.emulator.kube.client.announcements import (
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.counterfactuals import create, named, subject_of, without_fields
 from podwire.emulator.kube.metallb import advertising, kinds
+from podwire.emulator.kube.metallb.installation import find_installation
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import ranges_of, read_config
 from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from podwire.emulator.host.control.node_state import BalancerSettings
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.metallb.installation import Installation
     from podwire.emulator.kube.metallb.model import BgpAdvertisement, Config
     from podwire.emulator.net.topology import Topology
 
@@ -47,7 +51,10 @@ MAX_CLIENTS: Final = 4
 
 
 class Inputs(NamedTuple):
-    """All that the announcement of a Service depends on; ``objects`` are MetalLB's."""
+    """All that the announcement of a Service depends on; ``objects`` are MetalLB's.
+
+    ``list_kind`` returns the cluster's objects of a kind.
+    """
 
     service: Object
     slices: Sequence[Object]
@@ -55,6 +62,13 @@ class Inputs(NamedTuple):
     objects: Sequence[Object]
     settings: BalancerSettings
     topology: Topology
+    list_kind: Callable[[str], Sequence[Object]] = lambda kind: ()
+
+    @property
+    def installation(self) -> Installation | None:
+        """MetalLB's workloads, if they are installed."""
+        workloads = (*self.list_kind("DaemonSet"), *self.list_kind("Deployment"))
+        return find_installation(workloads, self.list_kind("Pod"))
 
     @property
     def config(self) -> Config:
@@ -65,12 +79,37 @@ class Inputs(NamedTuple):
 def why_unannounced(inputs: Inputs) -> Reason | None:
     """Return why clients do not learn an address; None if MetalLB gives them no cause."""
     service, actual = inputs.service, _progress(inputs)
+    if found := _speaker_problem(inputs):
+        return found._replace(subject=subject_of("Service", service))
     if actual == _LEARNED or not (symptom := _symptom(inputs)):
         return None
     fixes = (why for changed, why in _changes(inputs) if _progress(changed) > actual)
     if fix := _node_label(inputs, actual) or next(fixes, None):
         symptom = fix._replace(kind=symptom.kind, cause=f"{symptom.cause}; {fix.cause}")
     return symptom._replace(cause=f"{symptom.cause}.", subject=subject_of("Service", service))
+
+
+def _speaker_problem(inputs: Inputs) -> Reason | None:
+    """Describe a missing speaker pod, or speakers that each consider the other one failed."""
+    service, own = inputs.service, inputs.installation
+    parts = announced_condition(service).get("message", "").split("; ")
+    address = f"{named('Service', service)}'s address {''.join(addresses_of(service)[:1])}"
+    if rivals := next((x.removeprefix(SPLIT).strip() for x in parts if SPLIT in x), ""):
+        cause = (
+            f"{announcing_node(service)} and {rivals} each answer for {address}, because their "
+            "MetalLB speakers cannot reach each other."
+        )
+        remedy = "Let memberlist's TCP and UDP packets (port 7946 by default) pass between nodes."
+        return Reason("session-down", cause, remedy)
+    if own is None or not (missing := next((x for x in parts if NO_SPEAKER in x), "")):
+        return None
+    cause = f"MetalLB is installed, but does not announce {address} ({missing})."
+    if not own.daemon_set:
+        remedy = f"Apply MetalLB's manifest again: {own.namespace} has no DaemonSet of speakers."
+        return Reason(_KIND, cause, remedy)
+    command = ["kubectl", "-n", own.namespace, "describe", f"daemonset/{own.daemon_set}"]
+    remedy = "Check the speakers' nodeSelector, tolerations and pods"
+    return Reason(_KIND, cause, remedy, [command])
 
 
 def _symptom(inputs: Inputs) -> Reason | None:
@@ -126,9 +165,10 @@ def _progress(inputs: Inputs) -> int:
     passed_on = tuple(each for each in config.bgp if not _is_confined(config, each))
     # The pod network's ranges include the address if only the nodes were missing.
     is_covered = is_delegated and announced_condition(service).get("reason") == "NoNodes"
+    own = inputs.installation
     cluster = Cluster(
         config._replace(l2=config.l2 if is_heard else (), bgp=passed_on),
-        {name_of(each): candidate for each in inputs.nodes if (candidate := candidate_of(each))},
+        {name_of(x): candidate for x in inputs.nodes if (candidate := candidate_of(x, own))},
         topology,
         has_routers=inputs.settings["mode"] == "bgp" and not is_delegated,
         ranges=(Prefix.single(found[1]),) if is_covered else (),

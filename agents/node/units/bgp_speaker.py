@@ -13,6 +13,7 @@ from podwire.emulator.net.faults import SPEAKER
 if TYPE_CHECKING:
     import asyncio
 
+    from podwire.agents.metallb.state import SpeakerState
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.net.stack.kernel import Kernel
@@ -23,6 +24,7 @@ def create_speaker(
     kernel: Kernel,
     uplink: Uplink,
     is_needed: asyncio.Event,
+    state: SpeakerState,
     *,
     peers_with_routers: bool,
 ) -> BgpSpeaker:
@@ -47,5 +49,6 @@ def create_speaker(
             uplink.network,
             uplink.servers,
             uplink.links.name_of,
+            state,
         )
     )

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 # Lines that are kept for each daemon, and characters of one line.
 MAX_LINES: Final = 300
 MAX_TEXT: Final = 1024
+_LEVELS: Final = {logging.DEBUG: "debug", logging.WARNING: "warn", logging.ERROR: "error"}
 
 
 class Entry(NamedTuple):
@@ -20,6 +21,7 @@ class Entry(NamedTuple):
     time: float
     source: str
     text: str
+    level: str = "info"
 
 
 class Journal:
@@ -31,9 +33,9 @@ class Journal:
         self.written = 0
         self.watchers: list[Callable[[], None]] = []
 
-    def write(self, source: str, text: str) -> None:
+    def write(self, source: str, text: str, level: str = "info") -> None:
         """Add a line."""
-        self._entries.append(Entry(self._now(), source, text[:MAX_TEXT]))
+        self._entries.append(Entry(self._now(), source, text[:MAX_TEXT], level))
         self.written += 1
         for watcher in self.watchers:
             watcher()
@@ -48,19 +50,19 @@ class Journal:
 
 
 class CopyingLog(logging.Logger):
-    """Passes its records to another logger, and their text to ``copy``.
+    """Passes its records to another logger, and their text and level to ``copy``.
 
     A handler would not do: in virtual time, nodes of different clusters share named loggers.
     """
 
-    def __init__(self, target: logging.Logger, copy: Callable[[str], None]) -> None:
+    def __init__(self, target: logging.Logger, copy: Callable[[str, str], None]) -> None:
         super().__init__(target.name, min(logging.INFO, target.getEffectiveLevel()))
         self._target = target
         self._copy = copy
 
     def handle(self, record: logging.LogRecord) -> None:
         """See ``logging.Logger``."""
-        self._copy(record.getMessage())
+        self._copy(record.getMessage(), _LEVELS.get(record.levelno, "info"))
         if self._target.isEnabledFor(record.levelno):
             self._target.handle(record)
 

@@ -155,7 +155,7 @@ def format_entries(ctx: ShellContext, entries: Iterable[Entry], output: str = "s
     stamp = _STAMPS[output]
     return "".join(
         f"{utc(time):{stamp}} {ctx.hostname} {source}: {text}\n" if stamp else f"{text}\n"
-        for time, source, text in entries
+        for time, source, text, _ in entries
     )
 
 

@@ -52,9 +52,9 @@ class Unit:
         """Return the daemon's environment with this unit's gate and journal."""
         return dataclasses.replace(env, log=CopyingLog(env.log, self._log), gate=self.gate)
 
-    def _log(self, text: str) -> None:
+    def _log(self, text: str, level: str) -> None:
         if self.gate.is_open:
-            self.journal.write(self.name, text)
+            self.journal.write(self.name, text, level)
 
     def set_fault(self, fault: ProcessFault | None) -> None:
         """Replace the fault."""

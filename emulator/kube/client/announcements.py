@@ -1,7 +1,7 @@
 """The condition of a LoadBalancer Service that names the node which answers ARP for its address.
 
-The control plane elects the node and writes the condition; each node's speaker reads it.  MetalLB's
-speakers each run the election instead, but then every node would have to watch all Nodes.
+The control plane elects the node and writes the condition; each node's speaker reads it.  See
+``kube/metallb/roster.py`` for the failover.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ SEE_DIAGNOSE: Final = "see podwire diagnose"
 NO_SESSION: Final = "no selected node has an established BGP session"
 NO_COMMUNITY: Final = "a BGPAdvertisement waits for a Community"
 ADD_POOL: Final = "the pod network has the routers' sessions; add the pool to "
+NO_SPEAKER: Final = "no speaker pod runs on"
+SPLIT: Final = "the speakers have lost contact, so the address is also announced from"
 OFF_LINK: Final = "the peer is on no link of this node, and ebgpMultiHop is not set"
 TAKEN: Final = "the router accepts one session per address, and the pod network peers with it"
 
@@ -62,6 +64,17 @@ def uses_bgp(service: Mapping[str, Any]) -> bool:
     """Return whether some node is to announce a Service by BGP, even if it cannot yet."""
     message = announced_condition(service).get("message", "")
     return any(part in message for part in (BY_BGP, NO_SESSION, NO_COMMUNITY))
+
+
+def is_unannounced(service: Mapping[str, Any]) -> bool:
+    """Return whether a Service has an address that no node announces."""
+    return announced_condition(service).get("status") == "False"
+
+
+def speaker_fails(service: Mapping[str, Any]) -> bool:
+    """Return whether a Service lacks a speaker pod, or several speakers answer for it."""
+    message = announced_condition(service).get("message", "")
+    return NO_SPEAKER in message or SPLIT in message
 
 
 def established_peers(node: Mapping[str, Any]) -> tuple[str, ...]:

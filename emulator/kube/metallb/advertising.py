@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import ip_of_version, labels_of
 from podwire.emulator.kube.metallb.model import BgpAdvertisement, L2Advertisement, selects
@@ -36,6 +37,12 @@ class Route(NamedTuple):
         """Return whether a peer receives the route; a session carries only its own family."""
         is_selected = not self.peers or peer.name in self.peers
         return is_selected and self.prefix.version == ip_version(peer.address or 0)
+
+
+def is_eligible(node: Object, *, ignores_exclusion: bool = False) -> bool:
+    """Return whether a Node's speaker may announce: it has a network, and is not excluded."""
+    is_excluded = EXCLUDED in labels_of(node) and not ignores_exclusion
+    return not is_excluded and not is_true(node, "NetworkUnavailable")
 
 
 def pool_address(config: Config, service: Object) -> tuple[Pool, int] | None:
@@ -99,9 +106,9 @@ def peers_of(config: Config, labels: Labels, routers: Iterable[Peer] = ()) -> li
 def routes_of(
     config: Config, service: Object, serving: Set[str], node: str, labels: Labels
 ) -> list[Route]:
-    """Return what a node announces by BGP for a Service; ``serving`` is from ``serving_nodes``."""
+    """Return the BGP routes of an eligible node; ``serving`` is from ``serving_nodes``."""
     found = pool_address(config, service)
-    if found is None or EXCLUDED in labels or not is_served_at(service, serving, node):
+    if found is None or not is_served_at(service, serving, node):
         return []
     pool = found[0]
     return [

@@ -6,8 +6,9 @@ import itertools
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.metallb import objects
-from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.kube.metallb.model import Defaults, selects
 from podwire.emulator.kube.metallb.objects import ConfigError
 from podwire.emulator.net.addr import Prefix, ip_version
 
@@ -60,6 +61,22 @@ def validate(new: Object, stored: Iterable[Object], nodes: Sequence[Object]) -> 
             if alias in known:
                 raise ConfigError(f'duplicate definition of community "{alias}"')
             known.add(alias)
+
+
+def validate_for_frr(new: Object, stored: Iterable[Object], nodes: Sequence[Object]) -> None:
+    """Raise ConfigError if a BGPPeer gives a node a second AS, which only the native mode can."""
+    if new["kind"] != "BGPPeer":
+        return
+    mine, vrf = objects.read_peer(new), new["spec"].get("vrf", "")
+    labels = [each for each in map(labels_of, nodes) if selects(mine.node_selectors, each)]
+    same_vrf = (each for each in stored if (each.get("spec") or {}).get("vrf", "") == vrf)
+    for peer in objects.read_config(same_vrf, Defaults()).peers:
+        is_different = peer.name != mine.name and peer.my_asn != mine.my_asn
+        if is_different and any(selects(peer.node_selectors, each) for each in labels):
+            raise ConfigError(
+                f"peer {mine.name} has myAsn different from {peer.name}, in FRR mode peers "
+                "selecting the same node must have the same myAsn within the same VRF"
+            )
 
 
 def _check_overlaps(config: Config, name: str) -> None:

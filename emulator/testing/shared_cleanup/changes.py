@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.kube.metallb import roster
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -45,7 +47,7 @@ def compare(before: Mapping[str, Stored], now: Mapping[str, Stored]) -> Changes:
     names = {(each.resource.kind, *each.address[1:]) for each in before.values()}
     found = Changes([], [], [])
     for key, each in now.items():
-        if key in before or _is_system_lease(each):
+        if key in before or _is_system_state(each):
             continue
         owner, namespace = controller_of(each), each.address[1]
         is_replacement = (
@@ -57,7 +59,7 @@ def compare(before: Mapping[str, Stored], now: Mapping[str, Stored]) -> Changes:
             found.added.append(key)
     for key, old in before.items():
         new = now.get(key)
-        if new is old or _is_system_lease(old) or is_terminating(old):
+        if new is old or _is_system_state(old) or is_terminating(old):
             continue
         if new is None or is_terminating(new):
             if not _is_derived(old, names):
@@ -85,7 +87,10 @@ def is_terminating(stored: Stored) -> bool:
     return bool(stored.metadata.get("deletionTimestamp"))
 
 
-def _is_system_lease(stored: Stored) -> bool:
+def _is_system_state(stored: Stored) -> bool:
+    """Whether the cluster creates, updates and deletes the object by itself."""
+    if stored.resource.plural == "configmaps":
+        return tuple(stored.address[1:]) == (roster.NAMESPACE, roster.NAME)
     return stored.resource.plural == "leases" and stored.address[1] in SYSTEM_LEASES
 
 

@@ -48,7 +48,8 @@ class ContainerContext:
     ``argv`` is the command line of the image or pod; ``addresses`` are the pod's, loopback first;
     ``cwd`` is the directory in which the program starts; ``watches`` is for the cluster's own
     programs, which share their API watches.  A name server puts itself in ``name_servers``, the
-    pod's list, through which diagnosis reviews it even after it has exited.
+    pod's list, through which diagnosis reviews it even after it has exited.  ``run_speaker`` runs
+    the node's MetalLB speaker, for a pod with ``hostNetwork``.
     """
 
     argv: tuple[str, ...]
@@ -67,6 +68,7 @@ class ContainerContext:
     cwd: str = "/"
     watches: ClusterWatches | None = None
     name_servers: list[Callable[[], Replica]] = field(default_factory=list)
+    run_speaker: Program | None = None
 
     @property
     def address(self) -> str:

@@ -60,6 +60,12 @@ def test_a_node_imports_its_own_network_alone(name: str) -> None:
         assert other == name or not any(f".{other}.parts" in module for module in warm)
 
 
+def test_a_node_does_not_import_the_speaker_until_it_announces() -> None:
+    found = imported_by("import podwire.agents.node.daemon")
+    assert "podwire.agents.node.services" in found
+    assert not [name for name in found if ".metallb" in name or ".gossip" in name]
+
+
 def test_an_image_is_imported_when_it_is_pulled() -> None:
     code = f"""
         import sys

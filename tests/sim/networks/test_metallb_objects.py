@@ -120,6 +120,7 @@ def test_a_tutorial_on_a_flat_cluster() -> None:
             assert (await settled(cluster))[0] == "172.17.6.0"
             reasons = {each["reason"] for each in (await client.list(EVENTS)).items}
             assert {"IPAllocated", "ClearAssignment", "nodeAssigned", "AddressChanged"} <= reasons
+            assert "announceFailed" in reasons
 
             await cluster.delete("namespace/metallb-system")
             await asyncio.sleep(60)

@@ -256,6 +256,7 @@ _SYSTEM: Final = {
                 "gateway.networking.k8s.io",
             ),
             on("patch", "ipaddresspools/status", "metallb.io"),
+            on("patch delete", "configmaps", names="metallb-speakers"),
             on("create", "clusterrolebindings clusterroles", GROUP),
         )
     ),

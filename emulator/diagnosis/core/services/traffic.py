@@ -12,7 +12,7 @@ from podwire.emulator.diagnosis.core.places import is_router
 from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services import addresses
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
-from podwire.emulator.kube.client.announcements import addresses_of, announced_condition
+from podwire.emulator.kube.client.announcements import addresses_of, is_unannounced, speaker_fails
 from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.metallb import kinds
 from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON
@@ -44,9 +44,9 @@ def check_balancers(evidence: Evidence) -> Iterator[Finding]:
     """Yield the Services without an address of MetalLB's, or unannounced on the only segment."""
     services, topology = evidence.all("Service"), evidence.topology
     yield from islice(filter(None, (unassigned(x, evidence) for x in services)), MAX_EXPLAINED)
-    if topology.of_kind("client") and not topology.is_routed:
-        silent = (x for x in services if announced_condition(x).get("status") == "False")
-        yield from islice(filter(None, (unannounced(x, evidence) for x in silent)), MAX_EXPLAINED)
+    is_flat = bool(topology.of_kind("client")) and not topology.is_routed
+    silent = (x for x in services if speaker_fails(x) or (is_flat and is_unannounced(x)))
+    yield from islice(filter(None, (unannounced(x, evidence) for x in silent)), MAX_EXPLAINED)
 
 
 def explain_lost_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -92,9 +92,8 @@ def unannounced(service: Object, evidence: Evidence) -> Finding | None:
 
     if not (settings := _settings(evidence)):
         return None
-    slices, nodes = slices_of(service, evidence), evidence.all("Node")
-    inputs = Inputs(service, slices, nodes, _objects(evidence), settings, evidence.topology)
-    reason = why_unannounced(inputs)
+    objects = slices_of(service, evidence), evidence.all("Node"), _objects(evidence)
+    reason = why_unannounced(Inputs(service, *objects, settings, evidence.topology, evidence.all))
     return reason and replace(finding_of("", reason), depth=Depth.SERVICE)
 
 

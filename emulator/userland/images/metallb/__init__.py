@@ -1,1 +1,1 @@
-"""Placeholders for the images of MetalLB, which is built into the cluster."""
+"""The images of MetalLB, whose controller and speaker are built into the cluster."""

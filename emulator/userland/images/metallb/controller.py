@@ -13,5 +13,5 @@ IMAGE: Final = Image(
     size_bytes=29_000_000,
     entrypoint=("/controller",),
     programs={"controller": checked(run_controller, f"{FLAGS} ml-secret-name= webhook-mode=")},
-    summary="a placeholder: MetalLB is built in",
+    summary="a placeholder: the control plane assigns addresses",
 )

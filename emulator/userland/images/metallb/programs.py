@@ -1,10 +1,12 @@
-"""The programs of MetalLB's images, which let its installation become ready.
+"""The programs of MetalLB's images.
 
-Podwire's control plane and nodes allocate and announce addresses, with or without these pods.
+The control plane allocates addresses, with or without the controller's pod.  A speaker's pod runs
+the daemon of its node: see ``agents/metallb/pod.py``.
 """
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from typing import TYPE_CHECKING, Final
 
@@ -38,22 +40,36 @@ async def _respond(request: web.BaseRequest) -> web.StreamResponse:
 
 async def serve_probes(ctx: ContainerContext, *more_ports: str) -> int:
     """Respond to the probes: at the metrics port up to release 0.15, and later at their own."""
-    ports = (
+    ports: tuple[str, ...] = (
         flag_value(ctx.argv, "port", "7472"),
         flag_value(ctx.argv, "health-probe-port", "17472"),
         *more_ports,
     )
-    if not all(map(is_port, ports)):
+    ports = tuple(dict.fromkeys(each for each in ports if each != "0"))  # 0 disables the metrics
+    if not ports or not all(map(is_port, ports)):
         ctx.print_error(f"invalid port in {' '.join(ctx.argv[1:])}")
         return 2
-    ctx.print("MetalLB is built into Podwire and needs no installation; this pod only responds to")
-    ctx.print("probes. For allocations and announcements, see: kubectl describe service NAME")
     try:
         await serve_until_stopped(ctx, _respond, int(ports[0]), extra_ports=(*map(int, ports[1:]),))
     except OSError as error:
         ctx.print_error(f"listen tcp: bind: {(error.strerror or str(error)).lower()}")
         return 1
     return 0
+
+
+async def run_speaker(ctx: ContainerContext) -> int:
+    """Run the node's speaker and respond to probes, until either of them ends."""
+    if ctx.run_speaker is None:
+        ctx.print_error("this speaker announces nothing, because its pod lacks hostNetwork: true")
+        return await serve_probes(ctx)
+    tasks = [asyncio.ensure_future(each) for each in (serve_probes(ctx), ctx.run_speaker(ctx))]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return max(each.result() for each in done)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
 
 
 async def run_controller(ctx: ContainerContext) -> int:
@@ -71,6 +87,8 @@ async def run_controller(ctx: ContainerContext) -> int:
             if not (isinstance(error, ApiError) and error.is_already_exists):
                 ctx.print_error(f"failed to create memberlist secret: {error}")
                 return 1
+    ctx.print("Podwire's control plane assigns the addresses; this pod only responds to probes.")
+    ctx.print("For allocations, see: kubectl describe service NAME")
     # The API server validates MetalLB's objects itself, but the webhook's Service needs a listener.
     is_disabled = flag_value(ctx.argv, "webhook-mode", "enabled") == "disabled"
     return await serve_probes(ctx, *(() if is_disabled else (_WEBHOOK_PORT,)))

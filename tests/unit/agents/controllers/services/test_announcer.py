@@ -16,8 +16,10 @@ from podwire.agents.controllers.announcer.core import (
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.kube.client.announcements import announcing_node
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
+from podwire.emulator.kube.metallb.installation import find_installation
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import read_config
+from podwire.emulator.kube.metallb.roster import owners
 from podwire.emulator.net.addr import Prefix
 
 POOL = Prefix.parse("172.17.7.128/25")
@@ -97,6 +99,37 @@ def test_with_bgp_the_condition_names_all_speakers_and_no_node_answers_arp() -> 
         condition = patch.body["status"]["conditions"][1]
         assert (condition["status"], condition["message"]) == (status, message)
         assert announcing_node(patch.body) == ""
+
+
+@pytest.mark.parametrize(
+    ("reports", "expected"),
+    [
+        ({"a": "", "b": "a", "c": "a"}, ["b"]),
+        ({"a": "", "b": "", "c": "ab"}, ["c"]),
+        ({"a": "b", "b": "", "c": "b"}, ["a"]),
+        ({"a": "bc", "b": "a", "c": "a"}, ["b", "a"]),
+        ({"a": "b", "b": "ac", "c": "b"}, ["a", "b"]),
+        ({"a": "b", "b": "a"}, ["a", "b"]),
+    ],
+)
+def test_the_reports_of_failures_give_the_owners(reports: dict[str, str], expected: Any) -> None:
+    assert owners(reports) == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "init_image", "is_installed"),
+    [
+        ("quay.io/metallb/speaker@sha256:0", "quay.io/metallb/speaker", True),
+        ("quay.io/metallb/speaker:v1", "quay.io/frrouting/frr:9", False),
+        ("example.org/metallb/speaker:v1", "quay.io/metallb/speaker", False),
+    ],
+)
+def test_only_speakers_that_can_start_replace_the_built_in_ones(
+    image: str, init_image: str, is_installed: bool
+) -> None:
+    spec = {"containers": [{"image": image}], "initContainers": [{"image": init_image}]}
+    daemon_set = {"metadata": {"name": "speaker"}, "spec": {"template": {"spec": spec}}}
+    assert (find_installation([daemon_set], []) is not None) == is_installed
 
 
 def test_other_services_are_not_announced() -> None:

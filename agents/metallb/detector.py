@@ -1,0 +1,152 @@
+"""Detects failed speakers with memberlist."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.gossip.core.events import MemberChanged, MessageRejected
+from podwire.agents.gossip.core.member import GONE
+from podwire.agents.gossip.core.membership import PORT, Membership
+from podwire.agents.gossip.core.messages import PLAIN_VERSIONS
+from podwire.agents.gossip.core.settings import PROFILES
+from podwire.agents.gossip.daemon import Directory, GossipDaemon
+from podwire.agents.gossip.host import HostSockets
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.gossip.core.events import Event
+    from podwire.agents.gossip.core.keyring import KeyRing
+    from podwire.agents.metallb.core.options import MemberlistOptions
+    from podwire.agents.metallb.layer2 import Layer2Node
+    from podwire.emulator.host.role import RoleEnv
+
+# A new peer counts as failed if it has not joined after this time.
+JOIN_S: Final = 10.0
+# The interval of attempts to join missing peers, and the peers per attempt.  MetalLB tries all of
+# them every minute, which would look like a lasting failure after `podwire heal`.
+REJOIN_S: Final = 2.0
+MAX_JOINS: Final = 3
+# The wait after the port could not be bound.
+REBIND_S: Final = 10.0
+
+
+class _EmulatedOnly(Directory):
+    """Speakers advertise their emulated addresses, so nothing is sent through the host."""
+
+    def emulated(self, real: int) -> int:
+        return real
+
+
+class Detector:
+    """One member; ``on_change`` is called whenever ``failed`` may have changed."""
+
+    def __init__(
+        self,
+        node: Layer2Node,
+        options: MemberlistOptions,
+        env: RoleEnv,
+        on_change: Callable[[], None],
+    ) -> None:
+        self._env = env
+        self._on_change = on_change
+        self._now = asyncio.get_running_loop().time
+        self._rng = random.Random(env.rng.getrandbits(64))
+        self._port = options.port or PORT
+        if not options.port and PORT in node.taken_ports:
+            self._port += 1
+            env.log.info("the pod network has port %d, so memberlist uses %d", PORT, self._port)
+        self._member = Membership(
+            node.name,
+            node.ip,
+            self._port,
+            rng=self._rng,
+            now=self._now(),
+            settings=PROFILES[options.profile],
+            versions=PLAIN_VERSIONS,
+            keys=self._key_ring(options.key) if options.key else None,
+        )
+        self._daemon = GossipDaemon(
+            self._member,
+            node.sockets,
+            _EmulatedOnly(),
+            HostSockets(format_ip(node.ip)),
+            env.log,
+            ip=node.ip,
+            on_event=self._event,
+            gate=env.gate,
+        )
+        self._peers: Mapping[str, int] = {}
+        # The peers that have not joined yet, with their deadlines.
+        self._awaited: dict[str, float] = {}
+        self._is_bound = True
+
+    def _key_ring(self, key: bytes) -> KeyRing:
+        from podwire.agents.gossip.core.keyring import KeyRing
+
+        return KeyRing([key], self._rng.randbytes)
+
+    def set_peers(self, peers: Mapping[str, int]) -> None:
+        """Set the addresses of the speakers that should be members."""
+        former, self._peers = self._peers, peers
+        new = [name for name in self._missing() if name not in former]
+        self._awaited = {name: at for name, at in self._awaited.items() if name in peers}
+        self._awaited |= dict.fromkeys(new, self._now() + JOIN_S)
+        self._join(new)
+
+    def failed(self) -> frozenset[str] | None:
+        """Return the failed peers, or None if this member has no socket and so cannot know."""
+        if not self._is_bound:
+            return None
+        return frozenset(x for x in self._missing() if self._awaited.get(x, 0) <= self._now())
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._serve(), name="speaker.memberlist")
+            while True:
+                await asyncio.sleep(REJOIN_S)
+                await self._env.gate.before_sync()
+                self._join(self._missing())
+                if expired := [x for x, at in self._awaited.items() if at <= self._now()]:
+                    self._env.log.warning("memberlist cannot join %s", ", ".join(expired))
+                    self._awaited = {x: at for x, at in self._awaited.items() if x not in expired}
+                    self._on_change()
+
+    async def _serve(self) -> None:
+        while True:
+            try:
+                await self._daemon.run()
+            except OSError as error:
+                self._env.log.error("memberlist cannot listen on port %d: %s", self._port, error)
+            self._is_bound = False
+            self._on_change()
+            await asyncio.sleep(REBIND_S)
+            self._is_bound = True
+            self._awaited = dict.fromkeys(self._missing(), self._now() + JOIN_S)
+
+    def _missing(self) -> list[str]:
+        records = ((name, self._member.member(name)) for name in self._peers)
+        return [name for name, record in records if record is None or record.state in GONE]
+
+    def _join(self, names: list[str]) -> None:
+        if names and self._is_bound:
+            for name in self._rng.sample(names, min(len(names), MAX_JOINS)):
+                self._member.join(self._peers[name], self._port, now=self._now())
+            self._daemon.update()
+
+    def _event(self, event: Event) -> None:
+        if isinstance(event, MessageRejected):
+            self._env.log_event("Message rejected", f"{format_ip(event.ip)}: {event.reason}")
+        elif isinstance(event, MemberChanged):
+            name, is_gone = event.member.name, event.member.state in GONE
+            if is_gone != (event.before is None or event.before in GONE):
+                self._env.log.info(
+                    "memberlist: %s %s", "NodeLeave" if is_gone else "NodeJoin", name
+                )
+                if not is_gone:
+                    self._awaited.pop(name, None)
+                self._on_change()

@@ -1,0 +1,282 @@
+"""MetalLB's speaker: its failure detection, and its pods."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from podwire.emulator.kube.apimachinery.objects import is_true
+from podwire.emulator.kube.client.announcements import announced_condition, announcing_node
+from podwire.emulator.kube.client.resource import CONFIGMAPS, DAEMONSETS, NODES, Resource
+from podwire.emulator.kube.metallb.advertising import EXCLUDED
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+ADDRESS = "172.17.7.129"
+FIRST, SECOND, THIRD = sorted(
+    ("node-0", "node-1", "node-2"),
+    key=lambda name: hashlib.sha256(f"{name}#{ADDRESS}".encode()).digest(),
+)
+WEB = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {nodeName: NODE, containers: [{name: web, image: nginx}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}
+"""
+DEFINITION = """\
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: PLURAL.metallb.io}
+spec:
+  group: metallb.io
+  scope: Namespaced
+  names: {kind: KIND, plural: PLURAL}
+  versions:
+  - name: v1beta1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+"""
+INSTALLATION = """\
+apiVersion: v1
+kind: Namespace
+metadata: {name: lb}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: controller, namespace: lb}
+spec:
+  selector: {matchLabels: {app: controller}}
+  template:
+    metadata: {labels: {app: controller}}
+    spec:
+      containers:
+      - name: main
+        image: quay.io/metallb/controller:v0.15.2
+        args: [--ml-secret-name=members]
+        env: [{name: METALLB_BGP_TYPE, value: MODE}]
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: speaker, namespace: lb}
+spec:
+  selector: {matchLabels: {app: speaker}}
+  template:
+    metadata: {labels: {app: speaker}}
+    spec:
+      hostNetwork: true
+      nodeSelector: {speaks: "yes"}
+      volumes: [{name: key, secret: {secretName: members}}]
+      containers:
+      - name: main
+        image: quay.io/metallb/speaker:v0.15.2
+        args: [--ml-labels=app=speaker, --ml-secret-key-path=/key, --ignore-exclude-lb=IGNORES]
+        volumeMounts: [{name: key, mountPath: /key}]
+        env:
+        - {name: METALLB_POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: METALLB_ML_BIND_ADDR, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+"""
+
+
+def peer(asn: int, node: str) -> dict[str, Any]:
+    selectors = [{"matchLabels": {"kubernetes.io/hostname": node}}]
+    return {
+        "apiVersion": "metallb.io/v1beta2",
+        "kind": "BGPPeer",
+        "metadata": {"name": f"as-{asn}", "namespace": "metallb-system"},
+        "spec": {
+            "myASN": asn,
+            "peerASN": 9,
+            "peerAddress": "192.0.2.1",
+            "nodeSelectors": selectors,
+        },
+    }
+
+
+async def until(condition: Callable[[], Awaitable[bool]], timeout_s: float = 60) -> None:
+    async with asyncio.timeout(timeout_s):
+        while not await condition():
+            await asyncio.sleep(0.5)
+
+
+async def until_answered_by(cluster: podwire.Cluster, *nodes: str, timeout_s: float = 60) -> None:
+    """Wait until exactly these nodes reply to the client's ARP request."""
+    machines = (await cluster.topology()).by_name
+    macs = {machines[name].nic.mac.hex(":") for name in nodes}
+
+    async def are_answering() -> bool:
+        reply = await cluster.exec("client-0", "arping", "-b", "-w", "1", ADDRESS)
+        return {x.partition("]")[0].lower() for x in reply.stdout.split("[")[1:]} == macs
+
+    await until(are_answering, timeout_s)
+
+
+async def until_message(cluster: podwire.Cluster, text: str) -> None:
+    async def has_text() -> bool:
+        return text in announced_condition(await cluster.get("service/web")).get("message", "")
+
+    await until(has_text)
+
+
+async def install(cluster: podwire.Cluster, kind: str, mode: str = "native") -> Resource:
+    plural = f"{kind.lower()}es"
+    await cluster.apply(DEFINITION.replace("PLURAL", plural).replace("KIND", kind))
+    await cluster.apply(INSTALLATION.replace("MODE", mode).replace("IGNORES", "false"))
+    return Resource("metallb.io", "v1beta1", plural, kind, True)
+
+
+async def label(cluster: podwire.Cluster, node: str, labels: dict[str, str | None]) -> None:
+    await cluster._api.client.patch(NODES, "", node, {"metadata": {"labels": labels}})
+
+
+async def until_statuses(cluster: podwire.Cluster, resource: Resource, *nodes: str) -> list[Any]:
+    found: list[Any] = []
+
+    async def name_the_nodes() -> bool:
+        found[:] = (await cluster._api.client.list(resource)).items
+        return sorted(each.get("status", {}).get("node", "") for each in found) == sorted(nodes)
+
+    await until(name_the_nodes)
+    return found
+
+
+@pytest.mark.slow
+def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> None:
+    async def is_listening(cluster: podwire.Cluster) -> bool:
+        return ":7946" in (await cluster.exec(THIRD, "ss", "-lnu")).stdout
+
+    async def scenario() -> None:
+        async with podwire.Cluster(nodes=3, clients=1, dns=False, time="virtual") as cluster:
+            assert not await is_listening(cluster)
+            assert not [x for x in asyncio.all_tasks() if x.get_name().startswith("speaker.")]
+            assert "metallb" not in str((await cluster._api.client.list(CONFIGMAPS)).items)
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            await until_answered_by(cluster, FIRST)
+            assert await is_listening(cluster)
+
+            async with cluster.poweroff(FIRST):
+                await until_answered_by(cluster, SECOND, timeout_s=10)
+                assert announcing_node(await cluster.get("service/web")) == SECOND
+            await until_answered_by(cluster, FIRST)
+
+            for protocol in ("tcp", "udp"):
+                for chain in ("INPUT", "OUTPUT"):
+                    rule = (chain, "-p", protocol, "--dport", "7946", "-j", "DROP")
+                    await cluster.exec(FIRST, "iptables", "-I", *rule)
+            await until_message(cluster, f"also announced from {FIRST}")
+            await until_answered_by(cluster, FIRST, SECOND)
+            assert "cannot reach each other" in str(await cluster.diagnose())
+            for chain in ("INPUT", "OUTPUT") * 2:
+                await cluster.exec(FIRST, "iptables", "-D", chain, "1")
+            await until_answered_by(cluster, FIRST)
+            await until_message(cluster, f'node "{FIRST}"')
+            assert [name for _, name in (await cluster.topology()).floating] == [FIRST]
+
+            async with cluster.crash("controlplane"), cluster.poweroff(FIRST):
+                await until_answered_by(cluster, SECOND, timeout_s=12)
+
+            await cluster.delete("service/web")
+
+            async def has_stopped() -> bool:
+                return not await is_listening(cluster)
+
+            await until(has_stopped)
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_with_an_installation_only_nodes_with_a_speaker_pod_answer() -> None:
+    """The pod network is the one that has memberlist's default port."""
+
+    async def scenario() -> None:
+        async with podwire.Cluster(
+            network="gossip", nodes=3, clients=1, dns=False, time="virtual"
+        ) as cluster:
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            await until_answered_by(cluster, FIRST)
+            statuses = await install(cluster, "ServiceL2Status")
+            await until_answered_by(cluster)
+            assert "no speaker pod runs on node-0" in str(await cluster.diagnose())
+            assert "no speaker pod runs on" in str(await cluster.trace("client-0", f"{ADDRESS}:80"))
+
+            for node in (THIRD, SECOND):
+                await label(cluster, node, {"speaks": "yes"})
+                await until_answered_by(cluster, node)
+                (status,) = await until_statuses(cluster, statuses, node)
+            pod = status["metadata"]["ownerReferences"][0]["name"]
+            lines = [*map(json.loads, (await cluster.logs(pod, namespace="lb")).splitlines())]
+            assert f"memberlist: NodeJoin {THIRD}" in [each["msg"] for each in lines]
+            assert [each["ips"] for each in lines if "event" in each] == [[ADDRESS]]
+            assert not await cluster.diagnose()
+
+            async with cluster.poweroff(SECOND):
+                await until_answered_by(cluster, THIRD, timeout_s=10)
+                await until_statuses(cluster, statuses, THIRD)
+            for node in (THIRD, SECOND):
+                await label(cluster, node, {EXCLUDED: ""})
+            await until_answered_by(cluster)
+            await cluster.apply(INSTALLATION.replace("MODE", "native").replace("IGNORES", "true"))
+            await until_answered_by(cluster, SECOND)
+
+            await cluster._api.client.delete(DAEMONSETS, "lb", "speaker")
+            await until_answered_by(cluster)
+            assert "Apply MetalLB's manifest again" in str(await cluster.diagnose())
+            await cluster.delete("namespace/lb")
+            await until_answered_by(cluster, FIRST)
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_routes_need_a_speaker_pod_and_an_available_network() -> None:
+    async def until_next_hops(cluster: podwire.Cluster, count: int) -> None:
+        async def has_them() -> bool:
+            routes = await cluster.exec("tor-0", "ip", "route", "show", "198.51.100.1")
+            return routes.stdout.count("via") == count
+
+        await until(has_them)
+
+    async def scenario() -> None:
+        async with podwire.Cluster(
+            racks=1, nodes=2, clients=1, dns=False, time="virtual"
+        ) as cluster:
+            client = cluster._api.client
+            await cluster.apply(WEB.replace("NODE", "node-0"))
+            await until_next_hops(cluster, 2)
+            statuses = await install(cluster, "ServiceBGPStatus", "frr-k8s")
+            await until_next_hops(cluster, 0)
+            assert "no speaker pod runs" in str(await cluster.trace("client-0", "198.51.100.1:80"))
+            await label(cluster, "node-1", {"speaks": "yes"})
+            await until_next_hops(cluster, 1)
+            (status,) = await until_statuses(cluster, statuses, "node-1")
+            assert status["status"]["peers"] == ["tor-0"]
+
+            async with cluster.hang("node-1/kubelet"):  # it would reset the condition
+                conditions = [{"type": "NetworkUnavailable", "status": "True"}]
+                body = {"status": {"conditions": conditions}}
+                await client.patch(NODES, "", "node-1", body, "strategic", subresource="status")
+                await until_next_hops(cluster, 0)
+                await until_statuses(cluster, statuses)
+                assert is_true(await cluster.get("node/node-1"), "Ready")
+
+            await cluster.apply(peer(1, "node-0"))
+            await cluster.apply(peer(2, "node-1"))
+            with pytest.raises(podwire.PodwireError, match="as-3 has myAsn different from as-1"):
+                await cluster.apply(peer(3, "node-0"))
+            await install(cluster, "ServiceBGPStatus", "native")
+            await cluster.apply(peer(3, "node-0"))
+
+    podwire.run(scenario, time="virtual")
