@@ -26,7 +26,7 @@ from podwire.emulator.diagnosis.core.objects import (
     slices_of,
 )
 from podwire.emulator.diagnosis.core.services.pods import is_ready
-from podwire.emulator.diagnosis.core.services.proxies import backends
+from podwire.emulator.diagnosis.core.services.proxy_pods import backends
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.net.addr import format_ip

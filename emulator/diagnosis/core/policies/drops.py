@@ -17,7 +17,7 @@ from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
-from podwire.emulator.diagnosis.core.services.proxies import backends
+from podwire.emulator.diagnosis.core.services.proxy_pods import backends
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.steps import RuleOwner
 

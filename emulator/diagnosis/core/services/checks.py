@@ -20,7 +20,7 @@ from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint,
 from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
 from podwire.emulator.diagnosis.core.services.ingresses import backend_mismatch, class_problem
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
-from podwire.emulator.diagnosis.core.services.proxies import is_needed
+from podwire.emulator.diagnosis.core.services.proxy_pods import is_needed
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
 from podwire.emulator.kube.apimachinery.objects import items, namespace_of
 from podwire.emulator.userland.ingress.core.routes import routes_of
