@@ -47,6 +47,8 @@ async def echo_basic(ctx: ContainerContext) -> int:
             await asyncio.sleep(delay_s)
         return _echo(ctx, request, port)
 
+    if ctx.argv[1:]:
+        ctx.print_error(f"echo-basic takes no arguments and ignores {' '.join(ctx.argv[1:])}")
     for name in filter(ctx.env.get, _OTHER_SERVERS):
         ctx.print_error(f"${name} is not emulated and has no effect: only HTTP/1 is served")
     ctx.print(f"Starting server, listening on port {port} (http)")

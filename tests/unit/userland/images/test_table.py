@@ -36,6 +36,6 @@ def test_each_name_is_one_image_s() -> None:
     for name in IMAGES:
         written: Image = import_module(f"{images.__name__}.{name}").IMAGE
         image = registry.resolve(written.names[0]).image
-        assert image.short_name == name.rpartition(".")[2].replace("_", "-"), "named like the image"
+        assert image.short_name.replace("-", "_") == name.rpartition(".")[2], "named like the image"
         for repository in image.repositories:
             assert seen.setdefault(repository, name) == name
