@@ -84,6 +84,9 @@ class ConfiguredSite:
         self._certificates = certificates or {}
         # The numbers of the latest connections by the client's address.
         self._connections: dict[tuple[str, int], int] = {}
+        # The identifiers of the requests that ``serve`` has left to ``handle``, by the same key.  A
+        # request must keep its own, because a Gateway chooses the backend by it.
+        self._deferred: dict[tuple[str, int], str] = {}
         self._count = 0
         self._table = Connections(site.config)
         self._bodies = Bodies()
@@ -113,7 +116,8 @@ class ConfiguredSite:
             self._count = number = self._count + 1
         self._connections[client] = number
         if len(self._connections) > MAX_NUMBERED_CONNECTIONS:
-            del self._connections[next(iter(self._connections))]
+            del self._connections[oldest := next(iter(self._connections))]
+            self._deferred.pop(oldest, None)
         request = Request(
             method=head.method,
             target=head.target,
@@ -122,7 +126,7 @@ class ConfiguredSite:
             client=client,
             server=(str(here[0]), int(here[1])),
             connection=number,
-            identifier=self._ctx.rng.randbytes(16).hex(),
+            identifier=self._deferred.pop(client, "") or self._ctx.rng.randbytes(16).hex(),
             keep_alive=head.keep_alive,
             body_bytes=body_bytes,
             tls=_tls_of(transport),
@@ -144,6 +148,7 @@ class ConfiguredSite:
             encoded := connections.encode(head.method, answer, self._ctx.files)
         ):
             self._site.requests -= 1  # ``handle`` counts it
+            self._deferred[visit.request.client] = visit.request.identifier
             return False
         visit.head_bytes, visit.sent_bytes = _head_bytes(answer), len(encoded[1])
         self._log(visit)
