@@ -20,6 +20,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.metallb import kinds as metallb
 from podwire.emulator.userland.dns.core.checks import full_name
 from podwire.emulator.userland.dns.core.lookup import candidates
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
@@ -204,7 +205,7 @@ def _of_resolver(
     if found := asks_node(pod, evidence):
         # Agents of nodes and the DNS pods themselves usually do this.
         is_agent = pod["spec"].get("hostNetwork") and not sample
-        if not is_agent and namespace_of(pod) != NAMESPACE:
+        if not is_agent and namespace_of(pod) not in (NAMESPACE, metallb.NAMESPACE):
             yield replace(found, is_note=True)
     elif not asks(resolver, dns):
         owner = servers and server.service_at(servers[0], evidence)
