@@ -21,6 +21,7 @@ _CONDITIONS: Final = ("Accepted", "Programmed", "ResolvedRefs")
 # The kinds of findings, and their remedies.
 _REJECTED: Final = (reasons.CONDITION, "Correct what the controller reports")
 _UNCLAIMED: Final = (reasons.UNCLAIMED, "Run a Gateway API controller, or correct the reference")
+_OTHER_KIND: Final = (reasons.UNCLAIMED, "Use an HTTPRoute, or the class of another controller")
 
 _Problem = tuple[tuple[str, str], str]
 
@@ -79,7 +80,10 @@ def _of_route(route: Object, world: World) -> Iterator[_Problem]:
     statuses = items(route, "status", "parents")
     for parent in dict.fromkeys(parents):
         own = [each for each in statuses if _parent(dig(each, "parentRef"), route) == parent]
-        if not own:
+        gateway = world.get(GATEWAYS, *parent[1:3]) if parent[0] == GATEWAYS.kind else None
+        if not own and gateway and world.is_built_in(gateway) and route["kind"] != ROUTES.kind:
+            yield _OTHER_KIND, f"has the parent {_describe(*parent)}, which serves only HTTPRoutes"
+        elif not own:
             yield _unclaimed_for(parent, world)
         for failures in filter(None, map(_failures, own)):
             yield _REJECTED, f"has, for its parent {_describe(*parent)}, {failures}"

@@ -100,9 +100,9 @@ async def test_a_gateway_routes_filters_and_terminates_tls(podwire_cluster: Clus
     assert moved == (301, "https://a.test/moved?x=1")
     assert await fetch(cluster, f"http://{ip}/shopping") == (404, None)
     assert await fetch(cluster, f"http://{ip}/idle") == (503, None)
-    codes = [(await fetch(cluster, f"http://{ip}/split"))[0] for _ in range(40)]
+    codes = [(await fetch(cluster, f"http://{ip}/split"))[0] for _ in range(200)]
     assert {*codes} == {200, 500}
-    assert codes.count(200) > codes.count(500)
+    assert 32 <= codes.count(500) <= 68, "a quarter, within three standard deviations"
     for name, wanted in (("a.b.wild.test", "wild.test"), ("wild.test", "plain.test")):
         network = cluster.network("shop")
         _, writer = await network.open_connection(ip, 8443, ssl=trusting(), server_hostname=name)
@@ -123,6 +123,18 @@ async def test_a_gateway_routes_filters_and_terminates_tls(podwire_cluster: Clus
     assert await status(cluster, ROUTES, "r") == {"parents": []}
     for each in (DEPLOYMENTS, SERVICES):
         assert (await cluster._api.client.list(each, namespace=PROXY_NAMESPACE)).items == []
+
+
+@pytest.mark.podwire(time="virtual", seed=7, nodes=2, ip_family="dual")
+async def test_a_gateway_has_both_families_and_only_working_ports(podwire_cluster: Cluster) -> None:
+    cluster, (without_secret, _) = podwire_cluster, https("plain")
+    edge = gateway("edge", listener("http"), without_secret)
+    await settle(cluster, *echo("shop"), edge, route("r", rule("shop")))
+
+    addresses = (await status(cluster, GATEWAYS, "edge"))["addresses"]
+    assert [":" in each["value"] for each in addresses] == [False, True]
+    assert (await fetch(cluster, f"http://[{addresses[1]['value']}]/"))[0] == 200
+    assert [each.subject.name for each in await cluster.diagnose()] == ["edge"]
 
 
 @pytest.mark.podwire(time="virtual", seed=7, nodes=2, rbac=True)

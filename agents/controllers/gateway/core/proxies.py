@@ -44,8 +44,8 @@ def proxy_name(gateway: Object) -> str:
 
 
 def ports_of(table: Table) -> list[int]:
-    """Return the ports of the accepted listeners; a Gateway without any has no proxy."""
-    return [] if table.problem else sorted({e.port for e in table.listeners if not e.rejected})
+    """Return the ports of the listeners that can serve; a Gateway without any has no proxy."""
+    return [] if table.problem else sorted({e.port for e in table.listeners if not e.problem})
 
 
 def plan_account() -> list[Create]:
@@ -118,6 +118,7 @@ def _metadata(gateway: Object) -> Object:
 def _service(table: Table) -> Object:
     ports = [{"name": f"port-{each}", "port": each, "targetPort": each} for each in ports_of(table)]
     spec = {"type": "LoadBalancer", "selector": _selector(table.gateway), "ports": ports}
+    spec["ipFamilyPolicy"] = "PreferDualStack"
     return {"metadata": _metadata(table.gateway), "spec": spec}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.gateway.core.classes import condition, stamped, update_status
-from podwire.agents.controllers.gateway.core.proxies import ports_of, proxy_name
+from podwire.agents.controllers.gateway.core.proxies import proxy_name
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import SERVICES
@@ -33,7 +33,8 @@ def plan_gateway(
     accepted = condition("Accepted", table.problem)
     if not table.problem and (rejected := [each.name for each in table.listeners if each.rejected]):
         problem = Problem("ListenersNotValid", f"listeners not accepted: {', '.join(rejected)}")
-        accepted = condition("Accepted", problem) | {"status": str(bool(ports_of(table)))}
+        has_others = len(rejected) < len(table.listeners)
+        accepted = condition("Accepted", problem) | {"status": str(has_others)}
     where = f"{PROXY_NAMESPACE}/{name}"
     waiting = None
     if table.problem or all(each.problem for each in table.listeners):
