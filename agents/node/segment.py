@@ -3,7 +3,7 @@
 ``Segment`` sits between ``eth0`` and the link transport.  It delivers traffic for the gateway stack
 directly, and leaves traffic for remote machines to the transport.  It also routes packets to
 machines of other subnets, in place of the gateway.  A server can share the address of a remote
-machine; the gateway stack then receives only that server's TCP port.
+machine; the gateway stack then receives only that server's TCP port and its ICMP errors.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, vxlan_source_port
-from podwire.emulator.net.stack.packet import TCP
+from podwire.emulator.net.stack.packet import TCP, Packet
+from podwire.emulator.net.stack.trace_headers import is_error
 from podwire.emulator.net.wire import ip as ip_packet
 from podwire.emulator.net.wire import ipv4, ipv6, marked_frame, udp
 from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES, Frame, is_group
@@ -138,8 +139,12 @@ class Segment:
         packet = item.payload
         if not self._shared or item.kind != "carrier" or not ip_packet.has_header(packet):
             return False
-        ports = ip_packet.ports(packet) if ip_packet.protocol(packet) == TCP else None
-        return ports is not None and ports[1] in self._shared.get(ip_packet.destination(packet), ())
+        parsed = Packet(packet)
+        ports = self._shared.get(parsed.dst, ())
+        # Path MTU discovery needs the errors about the server's segments.
+        if is_error(parsed) and (quoted := parsed.quoted()) is not None:
+            return quoted.proto == TCP and quoted.sport in ports
+        return parsed.proto == TCP and parsed.dport in ports
 
     def _route(self, item: Egress | GsoPacket) -> Egress | None:
         """Forward packets to a remote machine; return None if the gateway stack must take them."""

@@ -11,8 +11,8 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.devices.underlay import PROXY_DELAY_S, Egress, Underlay
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.packet import TCP, UDP
-from podwire.emulator.net.wire import ipv4, marked_frame, tcp, udp
+from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
+from podwire.emulator.net.wire import icmpv4, ipv4, marked_frame, tcp, udp
 
 NODE, NEIGHBOUR, FAR, GATEWAY, API_SERVER = (
     parse_ip(ip)
@@ -151,6 +151,29 @@ def test_a_server_on_a_node_has_only_its_own_port_there() -> None:
         (NEIGHBOUR, UDP),
         (NEIGHBOUR, TCP),
     ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "proto", "port", "length", "is_for_server"),
+    [
+        (icmpv4.UNREACHABLE, TCP, 6443, 28, True),
+        (icmpv4.UNREACHABLE, TCP, 22, 28, False),
+        (icmpv4.UNREACHABLE, UDP, 6443, 28, False),
+        (icmpv4.UNREACHABLE, TCP, 6443, 21, False),
+        (icmpv4.UNREACHABLE, TCP, 6443, 5, False),
+        (icmpv4.ECHO_REQUEST, TCP, 6443, 28, False),
+    ],
+)
+def test_a_server_on_a_node_gets_the_icmp_errors_about_its_segments(
+    kind: int, proto: int, port: int, length: int, is_for_server: bool
+) -> None:
+    world = World()
+    world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
+    segment = tcp.Tcp(port, 40000, 1, 0, tcp.ACK, 1000).emit(NEIGHBOUR, NODE)
+    quoted = ipv4.build(NEIGHBOUR, NODE, proto, segment)[:length]
+    message = icmpv4.Icmp(kind, icmpv4.FRAG_NEEDED, 1450, quoted).emit()
+    world.kernel.root.output(ipv4.build(NODE, NEIGHBOUR, ICMP, message))
+    assert len(world.leaves()) == (0 if is_for_server else 1)
 
 
 def test_a_server_stays_reachable_when_its_machine_is_removed() -> None:
