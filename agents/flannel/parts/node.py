@@ -218,14 +218,18 @@ class FlannelNetwork(NodeNetwork):
         return found
 
     def reasons(self, question: Question) -> Iterator[Reason]:
-        """Name the lease that takes the address of one of this node's pods elsewhere."""
+        """Name a lease that takes a local pod's address elsewhere, or the missing masquerading."""
         from podwire.agents.flannel.parts.leases import taken
+        from podwire.agents.flannel.parts.masquerading import unmasqueraded
 
         ip, machine = parse_address(question.address), self._machine
         for known in self._knowledge() if self._knowledge and not self.misconfigurations() else ():
             own = machine.kernel.root.addrs(known.lease.subnet.version)
             is_own = any(x.dev == "cni0" and ip in Prefix.of(x.ip, x.length) for x in own)
             if is_own and (reason := taken(known, ip, machine.config)):
+                yield reason
+            pods = known.lease.subnet
+            if not self._ip_masq and (reason := unmasqueraded(question, pods, machine)):
                 yield reason
 
     def _unworkable(self, choice: Choice | None, *, is_direct: bool) -> Sequence[Misconfiguration]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import json
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -121,7 +122,7 @@ async def test_flannel_uses_the_ipv6_network_too(podwire_cluster: Cluster) -> No
     await assert_new_pod_is_in_pod_cidrs(cluster, "web")
 
 
-@cluster_of("flannel")
+@pytest.mark.podwire(time="virtual", nodes=2, clients=1, dns=False, system_pods=True, rbac=True)
 async def test_masquerading_can_be_switched_off(podwire_cluster: Cluster) -> None:
     cluster, flannel = podwire_cluster, Daemon(podwire_cluster, "kube-flannel-ds", "kube-flannel")
 
@@ -135,12 +136,51 @@ async def test_masquerading_can_be_switched_off(podwire_cluster: Cluster) -> Non
     await web_pod(cluster, "first")
     by_bridge = await masquerading()
     assert "CNI-" in by_bridge
+    assert await cluster.diagnose() == []
     conf = json.loads(await flannel.exec("cat", "/etc/kube-flannel/cni-conf.json"))
     conf["plugins"][0]["delegate"]["ipMasq"] = False
     await flannel.restart("kube-flannel-cfg", {"cni-conf.json": json.dumps(conf)})
     assert await reaches(cluster, await web_pod(cluster, "second"))
     assert await masquerading() == by_bridge
+    api = (await cluster.get("service/kubernetes"))["spec"]["clusterIP"]
+    assert (await cluster.trace("first", f"{api}:443")).delivered
+    for target in (f"{api}:443", "172.17.4.1:53", "client-0", "client-0:22"):
+        assert "without --ip-masq" in str(await cluster.trace("second", target)), target
+    (finding,) = await cluster.diagnose()
+    assert "not masqueraded" in finding.cause
+    assert "Add --ip-masq" in finding.remedy
+    # Other faults keep their causes.
+    second = (await cluster.get("pod/second"))["status"]["podIP"]
+    assert "--ip-masq" not in str(await cluster.trace("client-0", second))
+    node = (await cluster.get("node/node-1"))["status"]["addresses"][0]["address"]
+    await sh(cluster, f"ip route add {second} via {node}", "client-0")
+    for target in ("node-0:81", "client-0:81"):
+        assert "Nothing listens" in str(await cluster.trace("second", target)), target
+    await sh(cluster, "iptables -I FORWARD -p tcp -j DROP")
+    assert "-j DROP" in str(await cluster.trace("first", f"{api}:443"))
+    await sh(cluster, "iptables -D FORWARD -p tcp -j DROP")
     await flannel.edit({"containers": [{"name": "kube-flannel", "args": ["-ip-masq=true"]}]})
     await asyncio.sleep(30)
     assert "flanneld masq" in await masquerading()
+    assert await cluster.diagnose() == []
     assert await flannel.warnings() == ""
+
+
+@pytest.mark.podwire(time="virtual", dns=False, file=Path(__file__).with_name("like-kind.yaml"))
+async def test_older_pods_keep_the_api_server_when_the_mtu_shrinks(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster, flannel = podwire_cluster, Daemon(podwire_cluster, "kube-flannel-ds", "kube-flannel")
+    main = {"name": "main", "image": "nicolaka/netshoot", "command": ["sleep", "9999"]}
+    spec = {"nodeName": "node-1", "containers": [main]}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "old"}, "spec": spec}
+    )
+    await cluster.wait("pod/old")
+    text = json.dumps({"Network": "10.244.0.0/16", "Backend": {"Type": "vxlan"}})
+    await flannel.restart("kube-flannel-cfg", {"net-conf.json": text})
+    await web_pod(cluster, "new")
+    assert "mtu 1450" in await sh(cluster, "ip link show cni0")
+    assert "mtu 1500" in await sh(cluster, "ip link show eth0", "old")
+    assert "gitVersion" in await sh(cluster, "curl -sSk -m3 https://10.96.0.1/version", "old")
+    assert await cluster.diagnose() == []
