@@ -617,6 +617,7 @@ def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
         SECOND_FILE,
         ROUTED_FILE,
         DUAL_FILE,
+        SHARED_FILE,
         {"racks": 1},
         *REJECTED_FILES.values(),
     )
