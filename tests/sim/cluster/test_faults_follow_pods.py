@@ -110,9 +110,10 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     async with cluster.cut("a", "node-1"):
         assert [await pings(cluster, "a", each) for each in (node_ip, b, c)] == [False, False, True]
         assert await pings(cluster, "node-0", b)
+    # By address, because a DNS pod may be on node-0.
     for far, passes in (("controlplane", False), ("node-0", True)):
         async with cluster.cut("a", far, one_way=True):
-            assert (await cluster.trace("a", "kubernetes:443")).delivered == passes
+            assert (await cluster.trace("a", "service/kubernetes:443")).delivered == passes
 
     # IP in IP adds 20 bytes to the 28 of a ping.
     async with cluster.schedule([{"impair": ["node-0", "node-1"], "mtu": 1200}]):
