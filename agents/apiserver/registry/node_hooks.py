@@ -10,8 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.registry.hooks import Hooks
-from podwire.emulator.kube.apimachinery.kinds.core.node import KIND, POD_CIDRS, validate_cidrs
+from podwire.emulator.kube.apimachinery.kinds.core.node import KIND, validate_cidrs
 from podwire.emulator.kube.apimachinery.lifecycle import InvalidObjectError
+from podwire.emulator.kube.apimachinery.node_annotations import POD_CIDRS
 from podwire.emulator.kube.apimachinery.objects import dig
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kube.apimachinery.kinds.core.node import POD_CIDRS
+from podwire.emulator.kube.apimachinery.node_annotations import POD_CIDRS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

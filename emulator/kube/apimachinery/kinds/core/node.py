@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE_PREFIX: Final = "node-role.kubernetes.io/"
-# The annotation from which the API server sets ``spec.podCIDRs``, with commas between the subnets.
-POD_CIDRS: Final = "podwire.dev/pod-cidrs"
 
 
 def _set_defaults(obj: Object) -> None:
