@@ -298,12 +298,8 @@ class PodWorker:
             warn=lambda text: self._event("Warning", NOT_EMULATED, text, spec),
         )
         events = node.config.behavior.events
-        self._event(
-            "Normal",
-            "Created",
-            texts.of_container(events.created, spec.name, container.container_id),
-            spec,
-        )
+        created = texts.of_container(events.created, spec.name, container.container_id)
+        self._event("Normal", "Created", created, spec)
         state.run(container.container_id, image_id(node, pulled), self._now())
         if (target := self.containers.get(spec.target)) is not None:
             container.join(target)
@@ -313,12 +309,8 @@ class PodWorker:
             self._event("Warning", "Failed", f"Error: {error}", spec)
             state.end(EXIT_START_ERROR, "StartError", str(error), self._now())
             return False
-        self._event(
-            "Normal",
-            "Started",
-            texts.of_container(events.started, spec.name, container.container_id),
-            spec,
-        )
+        started = texts.of_container(events.started, spec.name, container.container_id)
+        self._event("Normal", "Started", started, spec)
         if container.notice:
             self._event("Normal", "Limited", container.notice, spec)
         self._notices.started(spec.name, sandbox.ip, state.restart_count)
