@@ -10,6 +10,9 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
+# The CPU time of the calling thread.  A browser has one thread, and only the process's clock.
+thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)
+
 
 class Clock:
     """Monotonic seconds and the wall clock derived from them.

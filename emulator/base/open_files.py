@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import resource
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -17,13 +16,26 @@ CONTROL_PLANE_FILES: Final = 256
 FILES_PER_NODE: Final = 8
 # What a subcommand has open in addition to its connections to nodes.
 CLIENT_FILES: Final = 64
+# Linux's default soft limit.
+USUAL_LIMIT: Final = 1024
 # Time between two log lines which report that no connection can be accepted.
 REPORT_INTERVAL_S: Final = 60.0
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
+def soft_limit() -> int:
+    """Return the number of files that this process may have open."""
+    try:
+        import resource
+    except ImportError:  # a browser
+        return USUAL_LIMIT
+    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+
+
 def raise_limit() -> None:
     """Allow this process and its children as many open files as the user may have."""
+    import resource
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -31,12 +43,14 @@ def raise_limit() -> None:
 
 def allow_connections(count: int) -> None:
     """Raise the soft limit if it is too low for two connections to each of ``count`` processes."""
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < CLIENT_FILES + 2 * count:
+    if soft_limit() < CLIENT_FILES + 2 * count:
         raise_limit()
 
 
 def check_limit(nodes: int) -> None:
     """Raise UsageError if the user may not have the open files that so many nodes need."""
+    import resource
+
     needed = CONTROL_PLANE_FILES + FILES_PER_NODE * nodes
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     if hard != resource.RLIM_INFINITY and hard < needed:
@@ -75,9 +89,8 @@ class AcceptFailures:
             loop.default_exception_handler(context)
         elif loop.time() - self._reported_at >= REPORT_INTERVAL_S:
             self._reported_at = loop.time()
-            limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
             self._log.error(
                 "new connections must wait until others close: %s (limit: %d, see ulimit -n)",
                 error.strerror,
-                limit,
+                soft_limit(),
             )

@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+from podwire.emulator.base.clock import thread_time
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
 
@@ -24,7 +26,7 @@ class StepClock:
     def __init__(
         self,
         now: Callable[[], float] = time.perf_counter,
-        used: Callable[[], float] = time.thread_time,
+        used: Callable[[], float] = thread_time,
     ) -> None:
         self._now = now
         self._used = used

@@ -7,10 +7,11 @@ steps is measured, including packet processing, which a kernel also charges to t
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
+
+from podwire.emulator.base.clock import thread_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -49,12 +50,12 @@ class Usage:
         """Call a function, and count its time, unless that of its caller is counted."""
         if self._is_running:
             return function(*arguments)
-        self._is_running, began_s = True, time.thread_time()
+        self._is_running, began_s = True, thread_time()
         try:
             return function(*arguments)
         finally:
             self._is_running = False
-            self.cpu_s += time.thread_time() - began_s
+            self.cpu_s += thread_time() - began_s
 
 
 # The usage of the program to which the running code belongs.

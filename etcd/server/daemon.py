@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.open_files import soft_limit
 from podwire.emulator.net.addr import join_host_port
 from podwire.etcd.core.http2.frames import PREFACE
 from podwire.etcd.server.grpc_server import GrpcServerConnection
@@ -109,7 +109,7 @@ class EtcdServer:
         self._metrics: Http1Server | None = None
         self._member_task: asyncio.Task[None] | None = None
         self._keepalive_task: asyncio.Task[None] | None = None
-        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        files = soft_limit()
         self.max_connections = max(files - RESERVED_FDS, files // 2)
         self._limit_logged = False
         self.port = 0

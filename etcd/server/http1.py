@@ -6,12 +6,12 @@ Sources: etcd server/embed/serve.go, server/etcdserver/api/etcdhttp.
 from __future__ import annotations
 
 import functools
-import resource
 import sys
 from typing import TYPE_CHECKING
 
 from aiohttp import web
 
+from podwire.emulator.base.open_files import soft_limit
 from podwire.etcd.core.encoding import gojson
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import CLUSTER_VERSION, SERVER_VERSION
@@ -165,7 +165,7 @@ class Http1Server:
         status = {"id": member, "term": engine.raft_term, "vote": member, "commit": index}
         status |= {"lead": member, "raftState": "StateLeader", "applied": index}
         status |= {"progress": {member: progress}, "leadtransferee": "0"}
-        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        limit = soft_limit()
         shown = {"cmdline": sys.argv, "file_descriptor_limit": limit, "raft.status": status}
         lines = ",\n".join(f'"{name}": {gojson.dumps(value)}' for name, value in shown.items())
         headers = {**_CORS, "Content-Type": "application/json; charset=utf-8"}

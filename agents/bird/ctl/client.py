@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.ctl.core.completion import complete, help_text
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.aio.unix_streams import open_unix
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT, Command
 from podwire.emulator.userland.shell.input import input_lines
 
@@ -47,7 +48,7 @@ def client_command(
         try:
             if name not in sockets:
                 raise FileNotFoundError(2, os.strerror(2))
-            reader, writer = await asyncio.open_unix_connection(str(sockets[name]), limit=MAX_LINE)
+            reader, writer = await open_unix(str(sockets[name]), limit=MAX_LINE)
         except OSError as error:
             reason = os.strerror(error.errno) if error.errno else error
             ctx.err(f"Unable to connect to server control socket ({name}): {reason}\n")

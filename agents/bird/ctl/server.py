@@ -85,7 +85,7 @@ class BirdControl:
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             listener = self._guard.listen_unix(str(path), READ_WRITE)
-            server = await asyncio.start_unix_server(
+            server = await asyncio.start_server(
                 self._connected, sock=listener.socket, backlog=BACKLOG
             )
         except OSError as error:

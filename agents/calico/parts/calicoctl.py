@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.output_file import write_output_file
 from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.net.aio.unix_streams import open_unix
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import Cluster
@@ -105,7 +106,7 @@ async def query_bird(path: str, line: str) -> list[str]:
     from podwire.agents.calico.ctl.core.node_status import END
 
     async with asyncio.timeout(BIRD_TIMEOUT_S):
-        reader, writer = await asyncio.open_unix_connection(path, limit=MAX_LINE)
+        reader, writer = await open_unix(path, limit=MAX_LINE)
         try:
             await reader.readline()
             writer.write(f"{line}\n".encode())

@@ -11,7 +11,6 @@ import errno
 import functools
 import logging
 import os
-import pwd
 import re
 import socket
 import sys
@@ -371,6 +370,8 @@ async def _explain(
 @functools.lru_cache(maxsize=MAX_REPORTED)  # a directory service may take its time
 def name_of(uid: int) -> str:
     """A user's name, or the number if there is none."""
+    import pwd
+
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

@@ -1,8 +1,8 @@
 """The event loop of a simulated world: a virtual clock and nothing that would block.
 
-Mechanism, with asyncio's public interface only: the selector's ``select(timeout)`` never blocks but
-moves the clock by ``timeout``; ``select(None)`` means that nothing can ever happen again, which is
-``Stalled``.  Three things that make asyncio's order vary are removed:
+Mechanism: the selector's ``select(timeout)`` never blocks but moves the clock by ``timeout``;
+``select(None)`` means that nothing can ever happen again, which is ``Stalled``.
+Three things that make asyncio's order vary are removed:
 
 - timers of equal deadline leave asyncio's heap in any order, so ``call_at`` moves repeats apart by
   the smallest float there is, in the order they were set;
@@ -122,6 +122,13 @@ class SimLoop(asyncio.SelectorEventLoop):
         self.fabric: Fabric | None = None
         # The world, which knows more than the loop does.
         self.world: object = None
+
+    def _make_self_pipe(self) -> None:
+        """Create no wake-up sockets: this loop never blocks, and a browser has none."""
+        self._csock = None
+
+    def _close_self_pipe(self) -> None:
+        pass
 
     # Time
 

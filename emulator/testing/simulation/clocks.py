@@ -22,7 +22,10 @@ _REAL_TIME: Final = frozenset(
 ) | {"asyncio", "multiprocessing", "selectors", "socket", "subprocess"}
 # Their timeouts are virtual from the moment that the simulation has a thread.
 _LOCKING: Final = ("queue", "threading")
-_MONOTONIC: Final = (time.CLOCK_MONOTONIC, time.CLOCK_MONOTONIC_RAW, time.CLOCK_BOOTTIME)
+_MONOTONIC: Final = tuple(
+    getattr(time, f"CLOCK_{name}", None)  # the host has only some of them
+    for name in ("MONOTONIC", "MONOTONIC_RAW", "BOOTTIME", "UPTIME_RAW")
+)
 
 
 def _simulation() -> Simulation | None:

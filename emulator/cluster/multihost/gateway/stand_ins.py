@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import errno
-import resource
 import socket
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.open_files import soft_limit
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -26,13 +26,13 @@ MAX_HOST_PORTS: Final = 4096
 
 def available_files() -> int:
     """Return the number of stand-ins that the limit of open files allows."""
-    return max(0, resource.getrlimit(resource.RLIMIT_NOFILE)[0] - RESERVED_FILES)
+    return max(0, soft_limit() - RESERVED_FILES)
 
 
 def check_files(layout: Layout, remote_nodes: int) -> None:
     """Raise UsageError if this machine cannot hold the stand-ins for so many nodes."""
     needed = RESERVED_FILES + remote_nodes * (layout.sockets_per_node - len(layout.sharable))
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    limit = soft_limit()
     if needed > limit:
         raise UsageError(
             f"{remote_nodes} nodes on other machines need {needed} open files in this machine's "

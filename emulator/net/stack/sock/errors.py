@@ -26,7 +26,7 @@ _SEND_ERRORS: Final = {
 _UNREACHABLE: Final = (
     *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENOPROTOOPT, errno.ECONNREFUSED),
     *(errno.EMSGSIZE, errno.EOPNOTSUPP, errno.ENETUNREACH, errno.EHOSTDOWN),
-    *(errno.ENONET, errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETUNREACH),
+    *(getattr(errno, "ENONET", 64), errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETUNREACH),
 )
 _UNREACHABLE6: Final = (
     *(errno.ENETUNREACH, errno.EACCES, errno.EHOSTUNREACH, errno.EHOSTUNREACH),

@@ -39,8 +39,10 @@ if TYPE_CHECKING:
 MAX_UNREAD_BYTES: Final = 64 * 1024
 # More datagrams than this are dropped while they wait for the program or for a name lookup.
 MAX_WAITING_DATAGRAMS: Final = 256
+# macOS calls it TCP_KEEPALIVE, and Python in a browser has no name for it.
+KEEPIDLE: Final[int] = getattr(socket, "TCP_KEEPIDLE", getattr(socket, "TCP_KEEPALIVE", 4))
 # Linux's defaults for the idle time, the interval and the number of keepalive probes.
-KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 7200, socket.TCP_KEEPINTVL: 75, socket.TCP_KEEPCNT: 9}
+KEEPALIVE: Final = {KEEPIDLE: 7200, socket.TCP_KEEPINTVL: 75, socket.TCP_KEEPCNT: 9}
 LINGER: Final = struct.Struct("ii")
 
 
@@ -253,7 +255,7 @@ class PodTransport(_Boundary, asyncio.Transport):
             if any(values) and view.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE):
                 pairs = zip(values, KEEPALIVE.values(), strict=True)
                 self._call("keep_alive", *(value or default for value, default in pairs))
-        elif (level, option) == (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
+        elif (level, option) == (socket.IPPROTO_TCP, getattr(socket, "TCP_USER_TIMEOUT", None)):
             LOG.warning("TCP_USER_TIMEOUT is not emulated for served code")
 
     def is_closing(self) -> bool:

@@ -6,7 +6,6 @@ import contextlib
 import datetime
 import os
 import posixpath
-import resource
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -97,9 +96,8 @@ def _resident_kib() -> int:
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
     except OSError:
-        # macOS has no /proc, and reports the peak in bytes.
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
-    return pages * resource.getpagesize() // 1024
+        return 0
+    return pages * os.sysconf("SC_PAGE_SIZE") // 1024
 
 
 def _file_sizes_kib(ctx: ShellContext, path: str) -> Iterator[int]:
