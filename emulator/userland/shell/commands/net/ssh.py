@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import socket
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_transport import StackTransport
 from podwire.emulator.userland.shell.context import (
-    READ_BYTES,
     Command,
     ShellContext,
     os_error_text,
     whole_number,
 )
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from podwire.emulator.host.control.node_messages import ExecInput, ExecOutput
+from podwire.emulator.userland.shell.relay import Relay
 
 PORT: Final = 22
 EXIT_FAILED: Final = 255
@@ -85,10 +79,11 @@ async def log_in(
     user: str = "",
 ) -> int:
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
-    session = _Session(ctx, host, port, connect_s)
+    connector = _Connector(ctx, host, port, connect_s)
+    argv = ["sh", "-c", " ".join(command)] if command else ["sh"]
     try:
-        async with NodeClient(join_host_port(host, port), session) as client:
-            status = await session.run(client, command, user)
+        async with NodeClient(join_host_port(host, port), connector) as client:
+            status = await Relay(ctx).run(client, argv, key=_key(ctx), user=user)
     except socket.gaierror:
         ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")
         return EXIT_FAILED
@@ -103,18 +98,21 @@ async def log_in(
     return status
 
 
-class _Session:
-    """Passes input, output, prompts, signals and edited files between two shells."""
+def _key(ctx: ShellContext) -> str:
+    try:
+        return ctx.files.read(f"{ctx.env.get('HOME', '/root')}/{KEY_FILE}").decode().strip()
+    except OSError:
+        return ""
+
+
+class _Connector:
+    """Carries the control channel over a TCP connection of the emulated network."""
 
     def __init__(self, ctx: ShellContext, host: str, port: int, connect_s: float | None) -> None:
         self._connect_s = connect_s
         self._ctx = ctx
         self._host = host
         self._port = port
-        self._to_host: asyncio.Queue[ExecInput] = asyncio.Queue()
-        self._tasks: list[asyncio.Task[None]] = []
-        # An interrupt was sent, and nothing has come since.
-        self._is_silent = False
 
     async def connect(self, address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the connection, and exchange the lines that SSH begins with."""
@@ -131,85 +129,6 @@ class _Session:
             writer.close()
             raise PodwireError("Connection closed by remote host")
         return reader, writer
-
-    async def run(self, client: NodeClient, command: list[str], user: str) -> int:
-        """Run a command until it exits; returns its exit status."""
-        ctx = self._ctx
-        try:
-            key = ctx.files.read(f"{ctx.env.get('HOME', '/root')}/{KEY_FILE}").decode().strip()
-        except OSError:
-            key = ""
-        can_prompt = ctx.send_prompt is not None
-        self._tasks = [
-            asyncio.create_task(
-                self._read_lines() if can_prompt else self._read(), name="ssh.input"
-            ),
-            asyncio.create_task(self._pass_signals(), name="ssh.signals"),
-        ]
-        stream = client.exec(
-            ["sh", "-c", " ".join(command)] if command else ["sh"],
-            self._feed(),
-            key=key,
-            user=user,
-            prompts=can_prompt,
-            edits=ctx.edit is not None,
-        )
-        status = 0
-        try:
-            async with contextlib.aclosing(stream):
-                async for item in stream:
-                    self._is_silent = False
-                    status = await self._take(item, status)
-        finally:
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
-        return status
-
-    async def _take(self, item: ExecOutput, status: int) -> int:
-        ctx = self._ctx
-        if "prompt" in item and ctx.send_prompt is not None:
-            await ctx.send_prompt(item["prompt"])
-        elif "edit" in item and ctx.edit is not None:
-            edited = await ctx.edit(item["program"], item["edit"], item["data"])
-            self._to_host.put_nowait({"edited": edited})
-        elif "fd" in item:
-            stream = ctx.stderr if item["fd"] == 2 else ctx.stdout
-            stream.write(item["data"])
-            await stream.drain()
-        elif "exit" in item:
-            return item["exit"]
-        return status
-
-    async def _feed(self) -> AsyncIterator[ExecInput]:
-        while True:
-            yield await self._to_host.get()
-
-    async def _read(self) -> None:
-        """Pass the input on as it comes."""
-        stdin = self._ctx.stdin
-        while data := b"" if stdin is None else await stdin.read(READ_BYTES):
-            self._to_host.put_nowait({"stdin": data})
-        self._to_host.put_nowait({"stdin": b""})
-
-    async def _read_lines(self) -> None:
-        """Pass each line on; one comes only when the other shell has asked for it."""
-        stdin = self._ctx.stdin
-        assert stdin is not None
-        while True:
-            self._to_host.put_nowait({"stdin": await stdin.readline()})
-
-    async def _pass_signals(self) -> None:
-        """Pass Ctrl-C on; a second one closes an unresponsive session."""
-        interrupt = self._ctx.interrupt
-        while True:
-            await interrupt.wait()
-            interrupt.clear()
-            if self._is_silent:
-                self._tasks[0].cancel()
-                raise ConnectionAbortedError
-            self._is_silent = True
-            self._to_host.put_nowait({"signal": "INT"})
 
 
 COMMAND: Final = Command(ssh, usage=USAGE, in_images=("netshoot",))
