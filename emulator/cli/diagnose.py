@@ -6,11 +6,9 @@ import gc
 import json
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.diagnosis.core import report
 from podwire.emulator.diagnosis.lasting_findings import settled_findings
-from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
@@ -35,16 +33,14 @@ def run(args: argparse.Namespace) -> int:
     before = gc.get_threshold()
     gc.set_threshold(COLLECT_AFTER)
     try:
-        return run_async(_run(args))
+        return run_async(execute(args, RunningCluster(args.name)))
     finally:
         gc.set_threshold(*before)
 
 
-async def _run(args: argparse.Namespace) -> int:
-    status = await fetch_status(args)
-    config = KubeConfig.from_file(status["kubeconfig"])
-    async with RestClient(config, user_agent="podwire-diagnose") as api:
-        findings, evidence = await settled_findings(api, lambda: fetch_status(args))
+async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
+    async with cluster.client(await cluster.status(), "podwire-diagnose") as api:
+        findings, evidence = await settled_findings(api, cluster.status, cluster.transport)
     if args.output == "json":
         print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:

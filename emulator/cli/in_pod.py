@@ -27,6 +27,12 @@ def names_pod(name: str) -> bool:
     return any(each in name for each in "/=!(")
 
 
+def kubectl_arguments(namespace: str, pod: str, verb: str, *words: str) -> list[str]:
+    """Return kubectl's arguments for a subcommand on a pod."""
+    at = words.index("--") if "--" in words else len(words)
+    return [verb, "--namespace", namespace, *words[:at], pod, *words[at:]]
+
+
 def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> int:
     """Run a kubectl subcommand on the pod that a name means; raises UsageError without one."""
     # Commands on nodes need none of this, and are to start quickly.
@@ -60,8 +66,7 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
         return HOST_PROGRAM in (found["metadata"].get("annotations") or {})
 
     namespace, pod = run_async(locate())
-    at = words.index("--") if "--" in words else len(words)
-    argv = [verb, "--namespace", namespace, *words[:at], pod, *words[at:]]
+    argv = kubectl_arguments(namespace, pod, verb, *words)
     code = kubectl.run(argparse.Namespace(name=args.name, is_named=True, builtin=True, argv=argv))
     if code and verb == "exec":
         with contextlib.suppress(ApiError, ApiUnreachableError, PodwireError, OSError):

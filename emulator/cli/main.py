@@ -134,15 +134,31 @@ def _run(arguments: list[str]) -> int:
     # Imports create thousands of objects but no garbage: looking for it would take a tenth of the
     # start.
     gc.disable()
-    if not arguments and "_ARGCOMPLETE" in os.environ:
-        _complete()
+    try:
+        if not arguments and "_ARGCOMPLETE" in os.environ:
+            _complete()
+        with interrupts_deferred():
+            subcommand, args = parse(arguments)
+    finally:
+        gc.enable()
+    if args.verb is None or subcommand is None:
+        print(overview.FIRST_STEPS, file=sys.stderr)
+        return 2
+    if args.verb != "doctor":  # which reports it among its findings
+        check_variable()
+    if option := getattr(args, "cluster_option", None):
+        return _run_on_cluster(subcommand, args, option)
+    return subcommand.run(args)
+
+
+def parse(arguments: list[str]) -> tuple[Subcommand | None, argparse.Namespace]:
+    """Return the subcommand and its arguments; print help or an error and raise SystemExit."""
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:2], "--help"]
     elif arguments[:1] in (["-V"], ["--version"]):
         arguments = ["version", *arguments[1:]]
     chosen = next((word for word in arguments if not word.startswith("-")), None)
-    with interrupts_deferred():
-        subcommand = None if chosen is None else _load(chosen, arguments)
+    subcommand = None if chosen is None else _load(chosen, arguments)
     # Creating the parsers of all subcommands would take longer than many a subcommand.
     loaded = {} if chosen is None or subcommand is None else {chosen: subcommand}
     parser = _parser_of(loaded, lists_all=chosen is None)
@@ -159,10 +175,7 @@ def _run(arguments: list[str]) -> int:
         # argparse would also drop the dashes within the command.
         at = arguments.index("--") + 1
         arguments, command = arguments[: at + 1], arguments[at:]
-    try:
-        args, rest = parser.parse_known_args(arguments)
-    finally:
-        gc.enable()
+    args, rest = parser.parse_known_args(arguments)
     if command and rest[:1] == ["--"]:
         # Behind an option, argparse takes no more words for an argument that may have none.
         args.argv, rest = rest[1:], []
@@ -175,15 +188,8 @@ def _run(arguments: list[str]) -> int:
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
-    if args.verb is None or subcommand is None:
-        print(overview.FIRST_STEPS, file=sys.stderr)
-        return 2
-    if chosen != "doctor":  # which reports it among its findings
-        check_variable()
     args.command_line = arguments
-    if option := getattr(args, "cluster_option", None):
-        return _run_on_cluster(subcommand, args, option)
-    return subcommand.run(args)
+    return subcommand, args
 
 
 def _run_on_cluster(subcommand: Subcommand, args: argparse.Namespace, option: str) -> int:

@@ -13,15 +13,48 @@ from podwire.emulator.cli.selection import add_name_option as add_name_option
 from podwire.emulator.cluster.client import status
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Coroutine
 
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
 
 T = TypeVar("T")
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
+
+
+class RunningCluster:
+    """How a subcommand's ``execute`` reaches a cluster of processes; the browser replaces it.
+
+    The methods import what they need, because most subcommands use only some of them.
+    """
+
+    transport: Connector = UNIX_SOCKETS
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    async def status(self) -> ClusterStatus:
+        """Return the current status document."""
+        return await status.fetch_status(self.name)
+
+    def client(self, known: ClusterStatus, user_agent: str) -> RestClient:
+        """Return a client of the API server, to use with ``async with``."""
+        from podwire.emulator.kube.client.config import KubeConfig
+        from podwire.emulator.kube.client.rest import RestClient
+
+        return RestClient(KubeConfig.from_file(known["kubeconfig"]), user_agent=user_agent)
+
+    async def injector(self, known: ClusterStatus) -> Injector:
+        """Return the fault injector, for the cluster with this status."""
+        from podwire.emulator.cluster.client.faults import injector_of
+
+        return injector_of(known)
 
 
 def with_lost_machines(error: PodwireError, cluster: str) -> str:

@@ -9,13 +9,10 @@ from dataclasses import asdict
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.diagnosis.matrix import trace_matrix
 from podwire.emulator.diagnosis.prober import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
 from podwire.emulator.diagnosis.tracer import trace
-from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.map import trace_files
 
 
@@ -104,7 +101,7 @@ def _seconds(text: str) -> float:
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_async(_run(args))
+    return run_async(execute(args, RunningCluster(args.name)))
 
 
 def _check_form(args: argparse.Namespace) -> None:
@@ -124,17 +121,15 @@ def _files(args: argparse.Namespace) -> dict[str, str]:
     return {option: name for option, name in named.items() if name is not None}
 
 
-async def _run(args: argparse.Namespace) -> int:
+async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     if args.timeout is not None and not 0 < args.timeout < math.inf:
         raise UsageError(f"--timeout must be a positive number of seconds, got {args.timeout:g}")
     _check_form(args)
     files = _files(args)
     trace_files.check(files)
     is_json = args.output == "json"
-    status = await fetch_status(args)
-    async with RestClient(
-        KubeConfig.from_file(status["kubeconfig"]), user_agent="podwire-trace"
-    ) as api:
+    status = await cluster.status()
+    async with cluster.client(status, "podwire-trace") as api:
         if args.matrix:
             matrix = await trace_matrix(
                 api,
@@ -143,6 +138,7 @@ async def _run(args: argparse.Namespace) -> int:
                 nodes=args.nodes,
                 timeout_s=args.timeout,
                 version=args.version,
+                transport=cluster.transport,
             )
             document = {**asdict(matrix), "ok": matrix.ok}
             print(json.dumps(document, indent=2) if is_json else str(matrix))
@@ -150,7 +146,7 @@ async def _run(args: argparse.Namespace) -> int:
         traced = await trace(
             api,
             status,
-            injector_of(status),
+            await cluster.injector(status),
             args.source,
             args.target,
             namespace=args.namespace,
@@ -158,6 +154,7 @@ async def _run(args: argparse.Namespace) -> int:
             timeout_s=args.timeout,
             insecure=args.insecure,
             version=args.version,
+            transport=cluster.transport,
         )
         snapshot = await trace_files.snapshot_for(traced, api, status) if files else None
     try:

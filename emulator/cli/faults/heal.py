@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.faults.inject import add_namespace_option, warn_about_lost
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.faults import failed_servers, injector_of
+from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
+from podwire.emulator.cluster.client.faults import failed_servers
 from podwire.emulator.cluster.client.status import lost_machines
 from podwire.emulator.cluster.faults.targets import split_names
 from podwire.emulator.net.faults import ProcessFault
@@ -36,12 +36,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_async(_run(args))
+    return run_async(execute(args, RunningCluster(args.name)))
 
 
-async def _run(args: argparse.Namespace) -> int:
-    status = await fetch_status(args)
-    injector = injector_of(status)
+async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
+    status = await cluster.status()
+    injector = await cluster.injector(status)
     faults = active = injector.faults()
     if "machine" in status:
         from podwire.emulator.cli.lifecycle.health import disk_faults
@@ -68,8 +68,8 @@ async def _run(args: argparse.Namespace) -> int:
         await injector.heal(faults)
     finally:
         # Some may have been healed even if others could not, as on a full disk.
-        after = await fetch_status(args)
-        remaining, away = injector_of(after).faults(), failed_servers(after)
+        after = await cluster.status()
+        remaining, away = (await cluster.injector(after)).faults(), failed_servers(after)
         later = f"; it becomes ready when {away} can be reached" if away else ""
         for fault in faults:
             if fault in remaining:
@@ -79,5 +79,5 @@ async def _run(args: argparse.Namespace) -> int:
             else:
                 print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
     if any(fault not in names for fault in faults):
-        await warn_about_lost(args, status)
+        await warn_about_lost(cluster, status)
     return 0

@@ -10,8 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.cluster.client.status import lost_machines
 from podwire.emulator.cluster.faults import checks
 from podwire.emulator.cluster.faults.targets import split_names
@@ -53,8 +52,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    return run_async(execute(args, RunningCluster(args.name)))
+
+
+async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     kind = KINDS[args.verb]
-    return run_async(_SHAPES[kind.shape][1](args, kind))
+    return await _SHAPES[kind.shape][1](args, kind, cluster)
 
 
 def add_namespace_option(parser: argparse.ArgumentParser) -> None:
@@ -122,18 +125,18 @@ def _link_settings(args: argparse.Namespace, kind: FaultKind) -> dict[str, Any]:
     return given
 
 
-async def _impair_link(args: argparse.Namespace, kind: FaultKind) -> int:
+async def _impair_link(args: argparse.Namespace, kind: FaultKind, cluster: RunningCluster) -> int:
     """Impair the link that the arguments select, replacing its earlier fault."""
     options = _link_settings(args, kind) | {"one_way": args.one_way, "namespace": args.namespace}
-    status = await fetch_status(args)
-    injector = injector_of(status)
+    status = await cluster.status()
+    injector = await cluster.injector(status)
     (fault,) = await injector.plan(kind, args.machines, args.others, **options)
     assert isinstance(fault, LinkFault)
     for old in await injector.add([fault], replace=True):
         print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
     print(f"{fault}; '{suggest('heal')}' restores the link")
     _warn_about_transit(fault, status)
-    await warn_about_lost(args, status)
+    await warn_about_lost(cluster, status)
     return 0
 
 
@@ -177,14 +180,16 @@ def _add_process_arguments(parser: argparse.ArgumentParser, _: FaultKind) -> Non
     )
 
 
-async def _fail_processes(args: argparse.Namespace, kind: FaultKind) -> int:
+async def _fail_processes(
+    args: argparse.Namespace, kind: FaultKind, cluster: RunningCluster
+) -> int:
     if args.delay is not None and "delay" not in kind.options:
         raise UsageError(f"--delay does not apply to {kind}; use 'podwire slow'")
     delay = dict(kind.defaults).get("delay", "0") if args.delay is None else args.delay
     if (delay_s := parse_duration_s(delay)) is None:
         raise UsageError(f"--delay must be a duration such as 500ms or 2s, got {delay!r}")
-    status = await fetch_status(args)
-    injector = injector_of(status)
+    status = await cluster.status()
+    injector = await cluster.injector(status)
     names = [name for text in args.nodes for name in split_names(text)]
     # All names are checked before the first one fails.
     plans = [
@@ -196,7 +201,7 @@ async def _fail_processes(args: argparse.Namespace, kind: FaultKind) -> int:
         for fault in faults:
             print(fault.with_remedy())
     if any(fault.program for faults in plans for fault in faults):
-        await warn_about_lost(args, status)
+        await warn_about_lost(cluster, status)
     return 0
 
 
@@ -223,9 +228,11 @@ def _add_incident_arguments(parser: argparse.ArgumentParser, _: FaultKind) -> No
     )
 
 
-async def _start_incident(args: argparse.Namespace, kind: FaultKind) -> int:
-    status = await fetch_status(args)
-    injector = injector_of(status)
+async def _start_incident(
+    args: argparse.Namespace, kind: FaultKind, cluster: RunningCluster
+) -> int:
+    status = await cluster.status()
+    injector = await cluster.injector(status)
     name, nodes = args.incident, ",".join(args.nodes) if args.nodes else None
     faults = await injector.plan(kind, name, nodes=nodes, probability=args.probability)
     await injector.add(faults, replace=True)
@@ -234,7 +241,7 @@ async def _start_incident(args: argparse.Namespace, kind: FaultKind) -> int:
     print(f"a node can now lose {INCIDENTS[name]}; '{suggest('heal', name)}' ends the incident")
     for warning in await injector.incident_warnings(faults):
         print(f"warning: {warning}", file=sys.stderr)
-    await warn_about_lost(args, status)
+    await warn_about_lost(cluster, status)
     return 0
 
 
@@ -247,8 +254,8 @@ def _add_action_arguments(parser: argparse.ArgumentParser, _: FaultKind) -> None
     parser.add_argument("far", metavar=_NAMES, nargs="?", help="the other end (default: any)")
 
 
-async def _act(args: argparse.Namespace, kind: FaultKind) -> int:
-    injector = injector_of(await fetch_status(args))
+async def _act(args: argparse.Namespace, kind: FaultKind, cluster: RunningCluster) -> int:
+    injector = await cluster.injector(await cluster.status())
     link = await injector.plan_action(kind, args.near, args.far, args.namespace)
     print(kind, counted(await injector.act(kind, link), kind.unit))
     return 0
@@ -263,7 +270,7 @@ _SHAPES: Final = {
 }
 
 
-async def warn_about_lost(args: argparse.Namespace, before: ClusterStatus) -> None:
+async def warn_about_lost(cluster: RunningCluster, before: ClusterStatus) -> None:
     """Name the machines that could not apply a change of the stored faults."""
-    for lost in lost_machines(await fetch_status(args)) if "machine" in before else ():
+    for lost in lost_machines(await cluster.status()) if "machine" in before else ():
         print(f"podwire: {lost}; it applies the change when it returns", file=sys.stderr)

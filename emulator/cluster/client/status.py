@@ -208,6 +208,12 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
             raise UsageError("'laptop' exists only in clusters started with 'podwire up'")
         async with supervisor_of(status) as supervisor:
             return await supervisor.laptop()
+    raise unknown_node(status, node, hint)
+
+
+def unknown_node(status: ClusterStatus, node: str, hint: str) -> UsageError:
+    """Return the error for a name that no machine has, with the known names."""
+    nodes = machines_of(status)
     names = [entry["name"] for entry in nodes]
     shown = abridged(names, 10)
     if in_rack := [entry["name"] for entry in nodes if node and entry.get("rack") == node]:
@@ -218,7 +224,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
         # The list of a large cluster ends before its routers.
         close = get_close_matches(node, routers, 1)
         hint = f"; did you mean {close[0]}?" if close else hint
-    raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
+    return UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
 
 
 def addresses_of(status: ClusterStatus) -> dict[str, tuple[str, ...]]:

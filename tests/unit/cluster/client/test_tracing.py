@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.trace import _run
+from podwire.emulator.cli.running_cluster import RunningCluster
+from podwire.emulator.cli.trace import execute
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.diagnosis.targets import Target, Targets
@@ -102,4 +103,4 @@ async def test_a_udp_probe_needs_a_port() -> None:
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, float("nan"), float("inf")])
 async def test_the_timeout_must_be_positive_and_finite(timeout_s: float) -> None:
     with pytest.raises(UsageError, match="must be a positive number of seconds"):
-        await _run(argparse.Namespace(timeout=timeout_s))
+        await execute(argparse.Namespace(timeout=timeout_s), RunningCluster("unused"))
