@@ -50,6 +50,8 @@ class LiveMap:
         self._newest: Observation | None = None
         self._refresh = asyncio.Event()
         self._left_at = 0.0
+        # In virtual time, polls seem to cost nothing, so the owner limits their rate.
+        self.min_interval_s = 0.0
 
     async def frames(
         self, view: View, overlay: Overlay | None = None
@@ -143,4 +145,5 @@ class LiveMap:
             self._refresh.clear()
             self._newest = await poller.poll(set(self._viewers.values()))
             self._wake()
-            await poller.pause(started, self._newest.interval_s, self._refresh)
+            interval_s = max(self._newest.interval_s, self.min_interval_s)
+            await poller.pause(started, interval_s, self._refresh)

@@ -1,8 +1,9 @@
-"""The live map of a cluster of processes, for the servers that stream it."""
+"""The live map of a cluster, for the servers that stream it."""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import time
 from typing import TYPE_CHECKING, Any, Final
@@ -18,23 +19,52 @@ from podwire.emulator.map.live import LiveMap
 from podwire.emulator.map.protocol import ProtocolStream
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.map.core.snapshot import View
 
 # Until a separately started control plane has written the kubeconfig; every request fails.
 _NO_SERVER: Final = KubeConfig("http://")
 
 
-class MapSource:
-    """A ``LiveMap`` whose client follows the cluster's kubeconfig; idle without viewers."""
+class FrameSource:
+    """The map's streams, in real or virtual time; idle without viewers."""
+
+    def __init__(
+        self,
+        cluster: str,
+        api: RestClient,
+        status: Callable[[], Awaitable[ClusterStatus]],
+        transport: Connector,
+        clock: Callable[[], float],
+        *,
+        can_act: bool,
+    ) -> None:
+        self.cluster = cluster
+        self.live = LiveMap(api, status, transport, can_act=can_act, clock=clock)
+        self._protocol = functools.partial(ProtocolStream, status, transport, clock)
+
+    def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
+        """Return the frames of the view that a URL's query selects; raises UsageError."""
+        if "protocol" in query:
+            if len(query) > 1:
+                raise UsageError("protocol cannot be combined with other parameters")
+            wanted = [name for each in query["protocol"] for name in each.split(",") if name]
+            return self._protocol().lines(wanted)
+        if any((*query.get("probe", ()), *query.get("step", ()))):
+            raise UsageError("probes are available only under 'podwire ui'")
+        return self.live.frames(view_of(query))
+
+
+class MapSource(FrameSource):
+    """The map of a cluster of processes, whose client follows the cluster's kubeconfig."""
 
     def __init__(self, cluster: str, *, can_act: bool = False) -> None:
-        self.cluster = cluster
         self._api = RestClient(_NO_SERVER, user_agent="podwire-map")
         self._modified_ns = 0
-        self.live = LiveMap(self._api, self._status, can_act=can_act)
+        super().__init__(cluster, self._api, self._status, UNIX_SOCKETS, time.time, can_act=can_act)
 
     async def api(self, status: ClusterStatus) -> RestClient:
         """Return the client of the API server, which may have restarted at another address."""
@@ -45,17 +75,6 @@ class MapSource:
                 self._modified_ns = modified_ns
                 await self._api.close()
         return self._api
-
-    def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
-        """Return the frames of the view that a URL's query selects; raises UsageError."""
-        if "protocol" in query:
-            if len(query) > 1:
-                raise UsageError("protocol cannot be combined with other parameters")
-            wanted = [name for each in query["protocol"] for name in each.split(",") if name]
-            return ProtocolStream(self._status, UNIX_SOCKETS, time.time).lines(wanted)
-        if any((*query.get("probe", ()), *query.get("step", ()))):
-            raise UsageError("probes are available only under 'podwire ui'")
-        return self.live.frames(view_of(query))
 
     async def aclose(self) -> None:
         """Stop polling and close the connections."""

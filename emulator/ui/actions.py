@@ -34,8 +34,15 @@ async def act(cluster: str, body: bytes) -> dict[str, str]:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
             await process.wait()
-    if process.returncode:
-        text = errors.decode(errors="replace").strip().removeprefix("podwire: ")
-        kind = UsageError if process.returncode == USAGE_EXIT_CODE else PodwireError
-        raise kind(text or f"'{command}' exited with code {process.returncode}")
-    return {"command": command, "text": (errors + output).decode(errors="replace").strip()}
+    texts = (each.decode(errors="replace") for each in (output, errors))
+    return result_of(arguments, process.returncode or 0, *texts)
+
+
+def result_of(arguments: list[str], exit_code: int, output: str, errors: str) -> dict[str, str]:
+    """Return the response to an action whose command has exited, or raise the command's error."""
+    command = command_line(arguments)
+    if exit_code:
+        text = errors.strip().removeprefix("podwire: ")
+        kind = UsageError if exit_code == USAGE_EXIT_CODE else PodwireError
+        raise kind(text or f"'{command}' exited with code {exit_code}")
+    return {"command": command, "text": (errors + output).strip()}

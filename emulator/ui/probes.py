@@ -15,34 +15,45 @@ from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.ui.commands import command_line, probe_request
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.map.core.probe.legs import ProbePath
     from podwire.emulator.map.source import MapSource
+    from podwire.emulator.ui.commands import ProbeRequest
+
+    Tracer = Callable[[ProbeRequest], Awaitable[Traced]]
 
 MAX_KEPT: Final = 16
+
+
+async def trace_in(source: MapSource, wanted: ProbeRequest) -> Traced:
+    """Run a trace in a cluster of processes."""
+    status = await fetch_status(source.cluster)
+    return await trace(
+        await source.api(status),
+        status,
+        injector_of(status),
+        wanted.source,
+        wanted.target,
+        namespace=wanted.namespace,
+        udp=wanted.udp,
+        version=wanted.version,
+    )
 
 
 class Probes:
     """The paths of the last ``MAX_KEPT`` probes of a cluster."""
 
-    def __init__(self, source: MapSource) -> None:
-        self._source = source
+    def __init__(self, cluster: str, tracer: Tracer) -> None:
+        self._cluster, self._tracer = cluster, tracer
         self._kept: dict[str, ProbePath] = {}
 
     async def send(self, body: bytes) -> dict[str, Any]:
         """Run a trace; return its ID, its command and its result, or raise the command's error."""
-        wanted, cluster = probe_request(body), self._source.cluster
-        status = await fetch_status(cluster)
-        with suggesting_for(status["name"]):
-            traced = await trace(
-                await self._source.api(status),
-                status,
-                injector_of(status),
-                wanted.source,
-                wanted.target,
-                namespace=wanted.namespace,
-                udp=wanted.udp,
-                version=wanted.version,
-            )
+        wanted, cluster = probe_request(body), self._cluster
+        with suggesting_for(cluster):
+            traced = await self._tracer(wanted)
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)
         self._kept[name] = path_of(traced)

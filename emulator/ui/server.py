@@ -11,7 +11,6 @@ import os
 import secrets
 import socket
 import traceback
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
@@ -19,23 +18,21 @@ from aiohttp import web
 from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.dashboard import files, live_map, topology
 from podwire.agents.apiserver.protocol.request import Request
-from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import events_of
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, no_such_path
-from podwire.emulator.map.core.probe.overlay import overlay_of
-from podwire.emulator.map.source import MapSource, view_of
+from podwire.emulator.kube.apimachinery.status import StatusError, no_such_path
+from podwire.emulator.map.source import MapSource
 from podwire.emulator.ui.access import ADDRESS, Access, token_of
 from podwire.emulator.ui.actions import act
-from podwire.emulator.ui.probes import Probes
+from podwire.emulator.ui.probes import trace_in
 from podwire.emulator.ui.proxy import Proxy
+from podwire.emulator.ui.routes import MapRoutes, status_error, too_many
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 
 # Requests in progress that have the token, including streams.
 MAX_REQUESTS: Final = 256
-# Actions and probes in progress.
-MAX_JOBS: Final = 8
 SHUTDOWN_TIMEOUT_S: Final = 1.0
 TOKEN_BYTES: Final = 24
 
@@ -47,13 +44,12 @@ class Handler:
         self._access = access
         self._source = MapSource(cluster, can_act=True)
         self._proxy = Proxy(self._source)
-        self._probes = Probes(self._source)
+        self._routes = MapRoutes(self._source, functools.partial(trace_in, self._source))
         self._requests: set[asyncio.Task[Any]] = set()
-        self._jobs: set[asyncio.Task[Any]] = set()
 
     async def aclose(self) -> None:
         """Cancel the requests and jobs in progress, and close the connections to the cluster."""
-        for task in (tasks := self._requests | self._jobs):
+        for task in (tasks := self._requests | self._routes.jobs):
             task.cancel()
         if tasks:
             await asyncio.wait(tasks, timeout=SHUTDOWN_TIMEOUT_S)
@@ -64,12 +60,8 @@ class Handler:
         """Serve a request; errors become Kubernetes Status objects."""
         try:
             return await self._admit(Request.from_http(http))
-        except StatusError as error:
-            return _failure(error)
-        except UsageError as error:
-            return _failure(bad_request(str(error)))
         except PodwireError as error:
-            return _failure(StatusError(409, "Conflict", str(error)))
+            return _failure(status_error(error))
         except ConnectionError:
             raise
         except Exception:
@@ -85,7 +77,7 @@ class Handler:
             return web.Response(status=307, headers={"Location": "/ui/"})
         self._access.check_token(token_of(request.headers))
         if len(self._requests) >= MAX_REQUESTS:
-            raise _too_many(f"{MAX_REQUESTS} requests are in progress; close some pages")
+            raise too_many(f"{MAX_REQUESTS} requests are in progress; close some pages")
         task = asyncio.create_task(self._route(request, parts), name="ui.request")
         self._requests.add(task)
         task.add_done_callback(self._requests.discard)
@@ -106,7 +98,7 @@ class Handler:
         match parts:
             case _ if request.path == MAP_PATH:
                 _require(request, "GET")
-                return await live_map.serve(request, self._frames)
+                return await live_map.serve(request, self._routes.frames)
             case _ if request.path == TOPOLOGY_PATH:
                 _require(request, "GET")
                 return await topology.serve(request, functools.partial(events_of, cluster))
@@ -116,7 +108,7 @@ class Handler:
             case ["podwire", "actions"]:
                 return await self._run(request, functools.partial(act, cluster))
             case ["podwire", "probes"]:
-                return await self._run(request, self._probes.send)
+                return await self._run(request, self._routes.probes.send)
             case ["api" | "apis" | "version", *_]:
                 return await self._proxy.forward(request)
         raise no_such_path()
@@ -124,39 +116,13 @@ class Handler:
     async def _run(
         self, request: Request, work: Callable[[bytes], Coroutine[Any, Any, object]]
     ) -> web.Response:
-        """Run an action or a probe to its end, even if the page is closed."""
         _require(request, "POST")
-        body = await request.read()
-        if len(self._jobs) >= MAX_JOBS:
-            raise _too_many(f"{MAX_JOBS} actions and probes are in progress; try again later")
-        job = asyncio.create_task(work(body), name="ui.job")
-        self._jobs.add(job)
-        job.add_done_callback(self._jobs.discard)
-        job.add_done_callback(lambda _: self._source.live.refresh())
-        return web.json_response(await asyncio.shield(job))
-
-    def _frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
-        if "protocol" in query:
-            return self._source.frames(query)
-        view = view_of(query)
-        (probe,), (step,) = (query.get(name, ("",)) for name in ("probe", "step"))
-        if step and not (probe and step.isascii() and step.isdigit()):
-            raise UsageError(f"step: expected the number of a probe's step, got {step!r}")
-        if not probe:
-            return self._source.live.frames(view)
-        path = self._probes.find(probe)
-        overlay = overlay_of(path, int(step) if step else None)
-        view = replace(view, pinned=path.pinned, version=path.version)
-        return self._source.live.frames(view, overlay)
+        return web.json_response(await self._routes.run(work, await request.read()))
 
 
 def _require(request: Request, method: str) -> None:
     if request.method != method:
         raise StatusError(405, "MethodNotAllowed", f"{request.path} accepts only {method}")
-
-
-def _too_many(text: str) -> StatusError:
-    return StatusError(429, "TooManyRequests", text)
 
 
 def _failure(error: StatusError) -> web.Response:

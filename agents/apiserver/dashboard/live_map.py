@@ -42,13 +42,13 @@ async def serve(request: Request, subscribe: MapFrames) -> web.StreamResponse:
             await write(_line(first))
             with contextlib.suppress(PodwireError, TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    while line := await _next_line(frames, write):
+                    while line := await next_line(frames, write):
                         await write(line)
 
         return await stream(request.connection, "application/json", produce)
 
 
-async def _next_line(frames: AsyncIterator[object], write: Write) -> bytes:
+async def next_line(frames: AsyncIterator[object], write: Write) -> bytes:
     """Return the next frame, or nothing at the end; write heartbeats while waiting."""
 
     async def read() -> bytes:
