@@ -133,10 +133,8 @@ def _check(cluster: str, current: Progress) -> int:
     results, lost = asyncio.run(session.check(cluster, lesson, current.objects))
     current.is_solved = not any(result.problem for result in results)
     current.save(cluster)
-    print(text.outcome(results))
+    print(text.outcome(results, lesson))
     if not current.is_solved:
-        if len(results) < len(lesson.checks):
-            print("The goals with new pods are tested when these are met.")
         print(f"\nNot solved yet. For a hint, run '{text.learn_command('hint', cluster)}'.")
         if lost:
             print(f"Deleted or replaced: {lost}. To start over, run '{restart}'.")

@@ -16,7 +16,7 @@ from podwire.emulator.learn.probes import Probes
 from podwire.emulator.testing.objects import Objects, read_manifest
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from random import Random
 
     from podwire.emulator.kube.client.rest import RestClient
@@ -76,23 +76,31 @@ class Exercise:
     """A lesson on a running cluster; ``rng`` names the fresh pods."""
 
     def __init__(self, lesson: Lesson, machines: Machines, api: RestClient, rng: Random) -> None:
-        self._lesson = lesson
+        self.lesson = lesson
         self._machines = machines
         self._rng = rng
         self._api = api
 
-    async def prepare(self) -> None:
+    async def prepare(self, report: Callable[[str], None] = lambda _: None) -> None:
         """Build the working cluster, then break it; raises PodwireError if either fails."""
-        await self.perform(self._lesson.setup)
+        report("Deploying the workloads")
+        await self.perform(self.lesson.setup)
         if unmet(results := await self._until(CONVERGENCE_S, solved=True, rounds=1)):
             raise PodwireError(f"the checks must pass after the setup: {describe(results)}")
-        await self.perform(self._lesson.fault)
+        report("Breaking the cluster")
+        await self.perform(self.lesson.fault)
         if not unmet(await self._until(CONVERGENCE_S, solved=False, rounds=1)):
             raise PodwireError("fault: all checks still pass; add a check that the fault breaks")
 
     async def check(self, settle_s: float = 0) -> list[Result]:
         """Run the checks; a repair has ``settle_s``, or else the lesson's time, to take effect."""
-        return await self._until(settle_s or self._lesson.settle_s, solved=True, rounds=ROUNDS)
+        return await self._until(settle_s or self.lesson.settle_s, solved=True, rounds=ROUNDS)
+
+    async def review(self, given: dict[str, str]) -> tuple[list[Result], str]:
+        """Run the checks; if one fails, also name the ``given`` objects that are gone."""
+        results = await self.check()
+        now = await self.inventory() if unmet(results) else {}
+        return results, ", ".join(name for uid, name in given.items() if now and uid not in now)
 
     async def inventory(self) -> dict[str, str]:
         """Return each object's kind and name by its UID; nothing if the cluster cannot tell."""
@@ -152,7 +160,7 @@ class Exercise:
 
     async def _round(self, probes: Probes) -> list[Result]:
         """Run the checks, those with fresh pods last: a broken cluster may not start any."""
-        checks, run = self._lesson.checks, self._result
+        checks, run = self.lesson.checks, self._result
         last = [each for each in checks if each.probe or isinstance(each.backend, FreshPod)]
         results = await asyncio.gather(*(run(each, probes) for each in checks if each not in last))
         if not unmet(results):

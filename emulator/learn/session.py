@@ -12,7 +12,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.exercise import Exercise, Result, unmet
+from podwire.emulator.learn.exercise import Exercise, Result
 from podwire.emulator.learn.progress import Progress
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.backends.subcommands import run_podwire_now
@@ -60,11 +60,9 @@ def remove(cluster: str) -> None:
 
 
 async def check(cluster: str, lesson: Lesson, given: dict[str, str]) -> tuple[list[Result], str]:
-    """Run the checks; if one fails, also name the ``given`` objects that are gone or replaced."""
+    """See ``Exercise.review``."""
     async with _exercise(cluster, lesson) as exercise:
-        results = await exercise.check()
-        now = await exercise.inventory() if unmet(results) else {}
-    return results, ", ".join(name for uid, name in given.items() if now and uid not in now)
+        return await exercise.review(given)
 
 
 async def _prepare(cluster: str, lesson: Lesson, name: str) -> dict[str, str]:

@@ -64,14 +64,17 @@ def introduction(lesson: Lesson, cluster: str) -> str:
     return in_cluster("\n\n".join(filter(None, parts)), cluster)
 
 
-def outcome(results: Sequence[Result]) -> str:
+def outcome(results: Sequence[Result], lesson: Lesson) -> str:
     """One line for each goal, and the symptom of each that is not met."""
-    return "\n".join(
+    lines = [
         f"FAIL  {each.check.goal}\n      {each.problem}"
         if each.problem
         else f"ok    {each.check.goal}"
         for each in results
-    )
+    ]
+    if len(results) < len(lesson.checks):
+        lines.append("The goals with new pods are tested when these are met.")
+    return "\n".join(lines)
 
 
 def solution(lesson: Lesson, cluster: str) -> str:
