@@ -104,6 +104,15 @@ class Simulated(Machines):
         """See ``Machines``."""
         return self._known().make_client()
 
+    def working_nodes(self) -> list[NodeHost]:
+        """Return the nodes that are running and have no process fault."""
+        failed = self._known().failed.active
+        return [
+            each
+            for each in map(self._node, self.nodes)
+            if each.is_ready and each.name not in failed
+        ]
+
     def _node(self, name: str) -> NodeHost:
         host_name = self.machine(name)["name"]
         return next(node for node in self._known().nodes if node.name == host_name)

@@ -229,6 +229,11 @@ class Commands:
         self._installed = set[str]() if installed is None else installed
         self._full_versions = frozenset(full_versions)
 
+    def with_extra(self, extra: Mapping[str, Command]) -> Commands:
+        """Return these commands with further ones, which take precedence."""
+        merged = {**self._extra, **extra}
+        return Commands(self._is_available, merged, self._installed, self._full_versions)
+
     def has_full_version(self, name: str) -> bool:
         """True if a package has replaced the BusyBox applet of this name."""
         return name in self._full_versions or name in self._installed

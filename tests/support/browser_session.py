@@ -1,0 +1,99 @@
+"""Drives the browser's ``Session`` as the page does, with a fake wall clock."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.browser.line_editor import ESCAPE_SEQUENCE
+from podwire.emulator.browser.session import Session
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+Message = dict[str, Any]
+PROMPT = re.compile(r"root@[\w-]+:\S+# $")
+# The wall time of one reading of the stopwatch, which is one iteration of the loop.
+ITERATION_S = 0.0002
+
+
+class Page:
+    """The messages from a session, and the text of its terminal."""
+
+    def __init__(self) -> None:
+        self.now_s = 1000.0
+        self.messages: list[Message] = []
+        self.output = ""
+        self.session = Session(self._receive, self._stopwatch)
+        self._ids = itertools.count()
+
+    def _stopwatch(self) -> float:
+        self.now_s += ITERATION_S
+        return self.now_s
+
+    def _receive(self, text: str) -> None:
+        self.messages.append(message := json.loads(text))
+        if message["type"] == "output":
+            self.output += re.sub(rf"{ESCAPE_SEQUENCE}| ?\r(?!\n)|\r", "", message["data"])
+
+    def send(self, kind: str, **fields: object) -> None:
+        self.session.receive(json.dumps({"type": kind, **fields}))
+
+    def of(self, kind: str, **fields: object) -> list[Message]:
+        wanted = {"type": kind, **fields}.items()
+        return [each for each in self.messages if wanted <= each.items()]
+
+    def until(self, condition: Callable[[], object], within_s: float = 120) -> None:
+        deadline = self.now_s + within_s
+        while not condition():
+            assert self.now_s < deadline, (self.output[-2000:], self.of("failed"))
+            delay_s = self.session.advance(self.now_s)
+            self.now_s += 0 if condition() else delay_s
+
+    def wait(self, seconds: float) -> None:
+        end = self.now_s + seconds
+        self.until(lambda: self.now_s >= end, seconds + 5)
+
+    def call(self, kind: str, *replies: str, **fields: object) -> Message:
+        """Send a message, and return the next one that has one of the types ``replies``."""
+        self.messages.clear()
+        self.send(kind, **fields)
+        self.until(lambda: any(map(self.of, replies)), 600)
+        return next(each for each in self.messages if each["type"] in replies)
+
+    def start(self, **fields: object) -> None:
+        self.output = ""
+        assert self.call("start", "ready", "failed", **fields) == {"type": "ready"}
+        self.until(lambda: PROMPT.search(self.output))
+
+    def type(self, keys: str, until: str | re.Pattern[str] = PROMPT) -> str:
+        """Type keys, and return the output up to the next prompt."""
+        self.output = ""
+        self.send("input", data=keys)
+        self.until(lambda: re.search(until, self.output[-1000:]))
+        return self.output
+
+    def run(self, script: str) -> tuple[int, str]:
+        """Paste a script; return its last exit code and all that the terminal showed."""
+        keys = f"{script}\necho status=$?\n".replace("\n", "\r")
+        output = self.type(keys, rf"status=\d+\n{PROMPT.pattern}")
+        return int(re.findall(r"status=(\d+)", output)[-1]), output
+
+    def open(self, path: str, body: object = None) -> int:
+        """Send a request, and return its ID when the response has begun."""
+        number, method = next(self._ids), "GET" if body is None else "POST"
+        self.send("request", id=number, method=method, path=path, body=json.dumps(body))
+        self.until(lambda: self.of("response", id=number))
+        return number
+
+    def documents(self, number: int) -> list[Any]:
+        chunks = (each["data"] for each in self.of("chunk", id=number))
+        return [json.loads(each) for each in chunks if each.strip()]
+
+    def fetch(self, path: str, body: object = None) -> tuple[int, Any]:
+        """Return the status and the document of a complete response."""
+        number = self.open(path, body)
+        self.until(lambda: self.of("end", id=number))
+        return self.of("response", id=number)[0]["status"], self.documents(number)[0]
