@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage torture judge conformance clients \
-  docs docs-serve generate screenshots animation bench bench-figures bench-quick compiled pure wheel clean
+  docs docs-serve site generate screenshots animation bench bench-figures bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
 
@@ -143,6 +143,13 @@ docs: setup
 
 docs-serve: setup
 	$(MKDOCS) serve
+
+# The published site: the documentation, and below it the lessons that run in a browser.  The export
+# needs Node.js and npm's registry, and comes second because MkDocs empties dist/site.
+LESSONS_DIRECTORY = learn
+site: setup
+	SITE_LESSONS=$(LESSONS_DIRECTORY) $(MKDOCS) build
+	$(BIN)/podwire learn export dist/site/$(LESSONS_DIRECTORY)
 
 # The reference pages and the schema in docs/ that come from the code.  A test fails if one is stale.
 generate: setup

@@ -1,4 +1,4 @@
-# The documentation site: `make docs` builds it, `make docs-serve` previews it.
+# The documentation site: `make docs` builds it, `make docs-serve` previews it, and `make site` adds the lessons.
 site_name: Podwire
 site_description: A multi-process emulator of Kubernetes networking
 site_dir: dist/site
@@ -14,6 +14,7 @@ validation:
   anchors: warn
 
 hooks:
+  - docs/tools/lessons_link.py
   - docs/tools/repository_links.py
   - docs/tools/self_contained.py
   - docs/tools/table_pipes.py

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+import re
+import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,6 +15,7 @@ from mkdocs.config import load_config
 from mkdocs.exceptions import Abort
 
 from docs.tools import ROOT
+from docs.tools.lessons_link import MARKER
 from docs.tools.self_contained import remote_loads
 from tests.support.browser import CHROMIUM, browser
 
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
+LESSONS_LINK = r'<a class="md-button[^>]* href="([^"]+)"'
 INDEX = """\
 # Home
 
@@ -77,6 +81,33 @@ def test_links_out_of_docs_lead_to_pages_of_the_site(site: Path) -> None:
             assert f'href="{target}"' in (site / page).read_text()
     assert "&lt;b&gt;```&lt;/b&gt;" in (site / "repository/examples/one/main.py.html").read_text()
     assert "(../missing.md)" in (site / "index.html").read_text()
+
+
+def test_the_published_site_links_to_the_directory_of_the_export(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    argv = ["make", "--dry-run", "--no-print-directory", "--assume-old=setup", "site"]
+    made = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True)
+    mkdocs, export = made.stdout.splitlines()
+    monkeypatch.setenv(*mkdocs.split()[0].split("="))
+    exported = ROOT / export.partition("podwire learn export ")[2]
+    page = exported.relative_to(load_config(str(ROOT / "mkdocs.yml")).site_dir) / "index.html"
+
+    changes = {
+        "docs/index.md": f"# Home\n\n[Design](../DESIGN.md)\n\n{MARKER}\n",
+        "DESIGN.md": f"# Design\n\n{MARKER}\n\nWrite `{MARKER}`.\n",
+    }
+    site = build_site(tmp_path, changes)
+    for linking in (site / "index.html", site / "repository/DESIGN.html"):
+        (link,) = re.findall(LESSONS_LINK, linking.read_text())
+        assert (linking.parent / link).resolve() == site / page
+    for name in ("index.md", "lessons.md"):
+        assert MARKER in (ROOT / "docs" / name).read_text().splitlines()
+
+
+def test_a_site_without_the_export_has_no_link_to_it(tmp_path: Path) -> None:
+    site = build_site(tmp_path, {"docs/index.md": f"# Home\n\n{MARKER}\n"})
+    assert re.findall(LESSONS_LINK, (site / "index.html").read_text()) == []
 
 
 def test_an_escaped_pipe_in_a_table_has_no_backslash(site: Path) -> None:
