@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.tls.support import SCHEME
 from podwire.emulator.net.addr import V6, Prefix, format_ip
 from podwire.emulator.net.stack.baseline import baseline_of
 from podwire.emulator.net.stack.ip.fib import Route
@@ -144,7 +145,7 @@ def _write_kubeconfig(config: NodeConfig) -> None:
     relay = next((each for each in config.relays if each.name == "controlplane"), None)
     if config.admin_kubeconfig is None or relay is None:
         return
-    server = f"https://{format_ip(relay.ip)}:{relay.port}"
+    server = f"{SCHEME}://{format_ip(relay.ip)}:{relay.port}"
     is_vagrant = config.is_laptop and config.era.has_vagrant_laptop
     for name in (KUBECONFIG, *([VAGRANT_KUBECONFIG] if is_vagrant else [])):
         path = home / name

@@ -10,11 +10,13 @@ from __future__ import annotations
 import base64
 import functools
 import hashlib
+import hmac
 import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import UserInfo
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
@@ -60,7 +62,7 @@ class ServiceAccountTokens:
     def __init__(
         self, key_pem: bytes, peek: Peek, now: Callable[[], float], rng: random.Random
     ) -> None:
-        """``key_pem`` is a P-256 key; UsageError for another when it is first used."""
+        """``key_pem`` is a P-256 key, or any secret without TLS; UsageError at its first use."""
         self._key_pem = key_pem
         self._peek, self._now, self._rng = peek, now, rng
 
@@ -141,6 +143,8 @@ class ServiceAccountTokens:
 
     def _sign(self, claims: Object) -> str:
         """The claims in compact form: each pod has a token, and a library takes twice the time."""
+        if not HAS_TLS:
+            return self._with_hmac(_encoded(dump_json(claims))).decode()
         from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
         keys = self._keys
@@ -148,6 +152,11 @@ class ServiceAccountTokens:
         numbers = decode_dss_signature(keys.private.sign(signed, keys.algorithm))
         signature = b"".join(number.to_bytes(_NUMBER_BYTES) for number in numbers)
         return f"{signed.decode()}.{_encoded(signature).decode()}"
+
+    def _with_hmac(self, payload: bytes) -> bytes:
+        """Return a token that is signed with HS256, which needs only the standard library."""
+        signed = b"%b.%b" % (_encoded(b'{"alg":"HS256"}'), payload)
+        return b"%b.%b" % (signed, _encoded(hmac.digest(self._key_pem, signed, "sha256")))
 
     def user(self, token: bytes) -> UserInfo | None:
         """The user of a token; None if it is invalid, expired, or bound to a deleted object."""
@@ -176,6 +185,10 @@ class ServiceAccountTokens:
 
     def _claims(self, token: bytes) -> Any:
         """The claims of a token that carries our signature, else None."""
+        if not HAS_TLS:
+            payload = token.partition(b".")[2].partition(b".")[0]
+            is_ours = hmac.compare_digest(token, self._with_hmac(payload))
+            return json.loads(base64.urlsafe_b64decode(payload + b"==")) if is_ours else None
         from jwt import PyJWS, PyJWTError
 
         try:

@@ -11,6 +11,7 @@ import aiohttp
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.protocol.streaming import stream
+from podwire.emulator.base.tls.support import SCHEME
 from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 from podwire.emulator.net.addr import address_or_none, format_ip, join_host_port
@@ -148,7 +149,7 @@ class NodeProxy:
         if not host:
             raise internal(f"no preferred addresses found; known addresses: {node_name}")
         port = dig(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port") or KUBELET_PORT
-        return f"https://{join_host_port(host, port)}"
+        return f"{SCHEME}://{join_host_port(host, port)}"
 
     def near(self, address: str) -> str:
         """The base URL of a kubelet, if the address belongs to the emulated network; else ""."""

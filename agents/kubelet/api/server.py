@@ -23,6 +23,7 @@ from podwire.agents.kubelet.api.tunnel import serve_tunnel
 from podwire.agents.kubelet.core.texts import exec_failed
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.base.waits import until_readable
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.client.meta import parse_time
@@ -390,7 +391,7 @@ def _why(reason: str, message: str) -> str:
 
 
 def _tls(config: KubeletConfig) -> ssl.SSLContext | None:
-    if not config.tls_cert:
+    if not config.tls_cert or not HAS_TLS:
         return None
     try:
         return server_context(config.tls_cert, config.tls_key)

@@ -129,6 +129,20 @@ class Credentials:
         made.write_kubeconfigs(cluster, server)
         return made
 
+    @classmethod
+    def without_tls(
+        cls, directory: Path, *, cluster: str, server: str, rng: random.Random
+    ) -> Credentials:
+        """Create tokens and kubeconfigs in a new directory; the certificates are empty files."""
+        directory.mkdir(mode=0o700, parents=True)
+        for name in ("ca", "admin", FRONT_PROXY_CA, FRONT_PROXY, *_SERVERS):
+            for suffix in ("crt", "key"):
+                (directory / f"{name}.{suffix}").touch(0o600)
+        made = cls(directory, make_tokens(directory / "tokens.csv", _GROUPS, rng))
+        made.apiserver.key.write_bytes(rng.randbytes(32))  # it signs service account tokens
+        made.write_kubeconfigs(cluster, server)
+        return made
+
     def write_kubeconfigs(self, cluster: str, server: str) -> None:
         """Write the kubeconfigs of the administrator and of nodes."""
         admin = CertificateFiles(self.directory / "admin.crt", self.directory / "admin.key")

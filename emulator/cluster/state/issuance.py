@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.cluster.spec.plan import kubelet_hosts
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
@@ -47,7 +48,11 @@ def write_credentials(
     with report_unwritable(plan.directory):
         last = Credentials(plan.pki, {}).kubeconfig(ADMIN)
         previous = last.read_bytes() if last.exists() else b""
-        if plan.runs_servers:
+        if rng is not None and not HAS_TLS:
+            credentials = Credentials.without_tls(
+                plan.pki, cluster=spec.name, server=plan.server, rng=rng
+            )
+        elif plan.runs_servers:
             credentials = Credentials.make(
                 plan.pki,
                 cluster=spec.name,

@@ -7,6 +7,7 @@ import functools
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.userland.workloads.tls_files import tls_context
 
@@ -34,6 +35,8 @@ class Certificates:
         """Return why a Secret cannot be used, or ""."""
         if self._secrets.get(namespace, name) is None:
             return "does not exist, or is not of type kubernetes.io/tls"
+        if not HAS_TLS:
+            return f"cannot be used: {NO_TLS}"
         is_valid = self._is_valid(self.pem(namespace, name))
         return "" if is_valid else "has no matching certificate and key in PEM format"
 

@@ -7,6 +7,8 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.tls.support import HAS_TLS
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -27,8 +29,10 @@ def tls_context(certificate: bytes, key: bytes) -> ssl.SSLContext:
 def self_signed(subject: str, names: Sequence[str], now: float) -> tuple[bytes, bytes]:
     """A certificate for ``names`` and its key, as PEM.
 
-    ``subject`` is as in RFC 4514: ``CN=web,O=Acme Co``.
+    ``subject`` is as in RFC 4514: ``CN=web,O=Acme Co``.  Without TLS, both are empty.
     """
+    if not HAS_TLS:
+        return b"", b""
     import datetime
 
     from cryptography import x509

@@ -6,6 +6,7 @@ import posixpath
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
 from podwire.emulator.userland.images.agnhost.http_client import os_reason
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 
@@ -39,6 +40,8 @@ def server_context(ctx: ContainerContext, cert_file: str, key_file: str) -> ssl.
     try:
         return tls_context(*parts)
     except (ssl.SSLError, OSError):
+        if not HAS_TLS:
+            raise CertificateError(NO_TLS) from None
         raise CertificateError(
             f"tls: failed to find any PEM data in certificate input: {', '.join(names)}"
         ) from None

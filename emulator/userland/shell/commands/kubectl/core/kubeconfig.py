@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.tls.support import SCHEME
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.addr import join_host_port
 
@@ -104,7 +105,7 @@ def of_pod(env: Mapping[str, str], read_file: Read) -> KubeConfig | None:
     except OSError:
         return None
     return KubeConfig(
-        f"https://{join_host_port(host, port)}", ca_pem=ca, token=token, namespace=namespace
+        f"{SCHEME}://{join_host_port(host, port)}", ca_pem=ca, token=token, namespace=namespace
     )
 
 
