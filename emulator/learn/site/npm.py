@@ -37,6 +37,11 @@ PINS: Final = {
         "sha512-74Wq1kXOC+CCEzAfxuRAO701nAcCMLjf8NrwvWpu8S41dVMXwXmLQ05dYB+F4e46AdnGo0oq7YHSVUpH"
         "soarLQ==",
     ),
+    "re2js": Pin(
+        "2.12.0",
+        "sha512-8S7gr9MkhrcdWTW90sQ/Qr9tpe2yljKXRyLznvrTAjxyz1oa3ZJ21el3Sjiyt9noQ7C9AZnvsKsvACW8"
+        "WOyGEw==",
+    ),
     "@xterm/xterm": Pin(
         "6.0.0",
         "sha512-TQwDdQGtwwDt+2cgKDLn0IRaSxYu1tSUjgKarSDkUM0ZNiSRXFpjxEsvc/Zgc5kq5omJ+V0a8/kIM2WD"

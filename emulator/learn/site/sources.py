@@ -1,0 +1,74 @@
+"""Collects the files of Podwire and its dependencies that can run in a browser."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.metadata
+import re
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from podwire.emulator.base.errors import PodwireError
+
+# The other dependencies are replaced in the browser, or only the host's command line uses them.
+DEPENDENCIES: Final = (
+    *("aiohttp", "dnspython", "google-crc32c", "jsonpatch", "msgpack", "prometheus-client"),
+    *("protobuf", "PyYAML", "tzdata"),
+)
+# Native code with its sources, type stubs, and what only the host runs.
+_UNUSED: Final = re.compile(
+    r"\.(so(\.\d+)*|dylib|pyd|dll|c|cpp|h|pyx|pxd|pxi|pyc|pyi|pth|proto|typed|hash|sha256)$"
+    r"|(^|/)(\.|__pycache__/)|\.dist-info/"
+    r"|^podwire/emulator/(cluster/multihost|compare|learn/site|reach|testing/plugin)/"
+)
+_LICENSE: Final = re.compile(r"\.dist-info/(licenses/|LICEN[CS]E|COPYING|NOTICE)")
+
+
+def collect() -> tuple[dict[str, bytes], dict[str, str]]:
+    """Return the files by their path in ``site-packages``, and the licenses by their package."""
+    paths = _own_files()
+    own = _distribution("podwire")
+    licenses = {}
+    for each in (own, *_with_requirements(DEPENDENCIES)):
+        if each.files is None:
+            raise PodwireError(f"{each.name} has no list of its files; install it with pip")
+        listed = {file.as_posix(): Path(str(file.locate())) for file in each.files}
+        texts = (path.read_text("utf-8") for name, path in listed.items() if _LICENSE.search(name))
+        licenses[f"{each.name} {each.version}"] = "\n".join(texts) or each.metadata["License"]
+        if each is not own:
+            paths |= listed
+    files = {name: path.read_bytes() for name, path in paths.items() if not _UNUSED.search(name)}
+    metadata = f"Metadata-Version: 2.1\nName: podwire\nVersion: {own.version}\n"
+    files[f"podwire-{own.version}.dist-info/METADATA"] = metadata.encode()
+    return files, licenses
+
+
+def _own_files() -> dict[str, Path]:
+    """Find Podwire's files by its imports: an editable installation does not list them."""
+    found = {}
+    for package in ("podwire", "podwire.emulator", "podwire.agents", "podwire.etcd"):
+        root = Path(importlib.import_module(package).__path__[0])
+        for path in root.glob("*.py" if package == "podwire" else "**/*"):
+            if path.is_file():
+                found[str(PurePosixPath(*package.split("."), *path.relative_to(root).parts))] = path
+    return found
+
+
+def _distribution(name: str) -> importlib.metadata.Distribution:
+    try:
+        return importlib.metadata.distribution(name)
+    except importlib.metadata.PackageNotFoundError:
+        raise PodwireError(f"{name} is not installed; install Podwire with pip") from None
+
+
+def _with_requirements(names: tuple[str, ...]) -> list[importlib.metadata.Distribution]:
+    """Return these packages and all that they require, except for extras and older Pythons."""
+    found = {}
+    pending = list(names)
+    while pending:
+        each = _distribution(pending.pop())
+        if each.name not in found:
+            found[each.name] = each
+            plain = (line for line in each.requires or () if ";" not in line)
+            pending += (re.split(r"[^\w.-]", line)[0] for line in plain)
+    return list(found.values())
