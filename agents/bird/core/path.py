@@ -149,6 +149,4 @@ class Path:
 def filter_context(path: Path) -> FilterContext:
     """Return the properties of a path that a filter can test."""
     nexthops = path.nexthops
-    return FilterContext(
-        path.channel.source, nexthops[0].dev if nexthops else "", path.channel.name
-    )
+    return FilterContext(path.channel.source, nexthops[0].dev if nexthops else "")

@@ -9,16 +9,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.states import ProtoState, State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from podwire.agents.bird.core.config import Dest
     from podwire.agents.bird.core.filters.language import Source
     from podwire.agents.bird.core.messages.attributes import Attrs
     from podwire.agents.bird.core.messages.capabilities import Capabilities
+    from podwire.agents.bird.core.net import Afi, Net
     from podwire.agents.bird.core.path import NextHop, Path
     from podwire.agents.bird.core.routes.channel import Channel, Stats
     from podwire.agents.bird.core.session.peer import Peer
@@ -41,7 +39,6 @@ class ChannelInfo:
     stats: Stats
     next_hop: bytes = b""
     restart_active: bool = False
-    restart_left_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +58,6 @@ class BgpInfo:
     multihop: bool
     rr_client: bool
     rs_client: bool
-    passive: bool
     source_address: int
     local_capabilities: Capabilities | None
     neighbor_capabilities: Capabilities | None
@@ -75,8 +71,6 @@ class BgpInfo:
     error_wait: tuple[float, float] | None
     restart_timer: float | None
     last_error: tuple[str, str]
-    established_at: float | None
-    outgoing: bool | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +88,6 @@ class ProtocolInfo:
     since: float
     info: str = ""
     description: str = ""
-    enabled: bool = True
     channels: tuple[ChannelInfo, ...] = ()
     bgp: BgpInfo | None = None
 
@@ -240,7 +233,7 @@ def _left(at: float | None, now: float) -> float:
     return 0.0 if at is None else max(0.0, at - now)
 
 
-def _bgp_channel(peer: Peer, afi: Afi, restart_left_s: float | None) -> ChannelInfo:
+def _bgp_channel(peer: Peer, afi: Afi) -> ChannelInfo:
     channel, config = peer.exchange.channels[afi], peer.config.channel(afi)
     assert config is not None
     exporter = peer.exchange.exporters.get(afi)
@@ -252,7 +245,6 @@ def _bgp_channel(peer: Peer, afi: Afi, restart_left_s: float | None) -> ChannelI
         exported=len(exporter.sent) if exporter is not None else 0,
         next_hop=exporter.context.next_hop if exporter is not None else b"",
         restart_active=bool(channel.stale),
-        restart_left_s=restart_left_s,
     )
 
 
@@ -283,7 +275,7 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
     )
     restart_until = peer.exchange.neighbor_restart.until
     restart_left_s = None if restart_until is None else _left(restart_until, now)
-    channels = tuple(_bgp_channel(peer, afi, restart_left_s) for afi in peer.exchange.channels)
+    channels = tuple(_bgp_channel(peer, afi) for afi in peer.exchange.channels)
     bgp = BgpInfo(
         state=state,
         neighbor=config.neighbor,
@@ -295,7 +287,6 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         multihop=config.multihop > 0,
         rr_client=config.rr_client,
         rs_client=config.rs_client,
-        passive=config.passive,
         source_address=peer.source_address,
         local_capabilities=(
             session.local_open.capabilities
@@ -317,8 +308,6 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         ),
         restart_timer=restart_left_s,
         last_error=peer.last_error,
-        established_at=peer.connections.established_at if session is not None else None,
-        outgoing=session.outgoing if session is not None else None,
     )
     return ProtocolInfo(
         config.name,
@@ -327,7 +316,6 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         peer.since,
         info.rstrip() if not words and peer.proto_state is ProtoState.DOWN else info,
         config.description,
-        peer.enabled,
         channels,
         bgp,
     )
@@ -352,11 +340,3 @@ def route_info(net: Net, path: Path, *, selected: bool) -> RouteInfo:
         stale=path.stale,
         path_id=path.path_id,
     )
-
-
-def routes(speaker: Speaker, afi: Afi = Afi.IPV4) -> Iterator[RouteInfo]:
-    """All routes of a table, by network, the best of each first."""
-    table = speaker.tables[afi]
-    for net, key in sorted((Net.from_key(afi, key), key) for key in table.routes):
-        for index, path in enumerate(table.paths(key)):
-            yield route_info(net, path, selected=index == 0)

@@ -28,12 +28,13 @@ from podwire.agents.bird.core.messages.message import (
     message,
 )
 from podwire.agents.bird.core.net import Afi, Net, format_address
+from podwire.agents.bird.core.snapshot import RouteInfo, route_info
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.addr import parse_address as parse_any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
     from podwire.agents.bird.core.machine.kernel import KernelPort
     from podwire.agents.bird.core.messages.capabilities import Capabilities
@@ -405,3 +406,11 @@ class HandPeer:
     def nets(self) -> list[str]:
         """The networks in the speaker's IPv4 table."""
         return [str(Net.from_key(Afi.IPV4, key)) for key in self.speaker.tables[Afi.IPV4].routes]
+
+
+def table_routes(speaker: Speaker, afi: Afi = Afi.IPV4) -> Iterator[RouteInfo]:
+    """All routes of a table, by network, the best of each first."""
+    table = speaker.tables[afi]
+    for net, key in sorted((Net.from_key(afi, key), key) for key in table.routes):
+        for index, path in enumerate(table.paths(key)):
+            yield route_info(net, path, selected=index == 0)

@@ -17,13 +17,11 @@ from podwire.agents.bird.core.filters.language import (
     AnyOf,
     Attr,
     Call,
-    ClearCommunities,
     CommunityKind,
     Compare,
     Condition,
     Const,
     Defined,
-    DeleteCommunity,
     Filter,
     HasCommunity,
     If,
@@ -34,7 +32,6 @@ from podwire.agents.bird.core.filters.language import (
     PathContains,
     PathStartsWith,
     PrependAs,
-    ProtoMatches,
     Reject,
     Return,
     Set,
@@ -46,7 +43,6 @@ from podwire.agents.bird.core.filters.language import (
 from podwire.agents.bird.core.messages.attributes import (
     Attrs,
     list_contains,
-    list_delete,
     path_count,
     path_length,
     path_prepend,
@@ -92,7 +88,6 @@ class FilterContext(NamedTuple):
 
     source: Source
     ifname: str = ""
-    proto: str = ""
 
 
 class Verdict(NamedTuple):
@@ -216,11 +211,6 @@ def _act(statement: Statement, attrs: Attrs) -> Attrs:
             if list_contains(have, octets):
                 return attrs
             return _with(attrs, field, have + octets)
-        case DeleteCommunity(kind, value):
-            field, size = _LISTS[kind]
-            return _with(attrs, field, list_delete(getattr(attrs, field), _octets(value, size)))
-        case ClearCommunities(kind):
-            return _with(attrs, _LISTS[kind][0], b"")
         case PrependAs(asn, count):
             return attrs._replace(as_path=path_prepend(attrs.as_path, asn, count))
     raise AssertionError(f"{statement!r} is not a statement")
@@ -287,8 +277,6 @@ def _test(condition: Condition, attrs: Attrs, context: FilterContext) -> bool:
             return context.source in sources
         case IfnameMatches(globs):
             return any(fnmatchcase(context.ifname, glob) for glob in globs)
-        case ProtoMatches(globs):
-            return any(fnmatchcase(context.proto, glob) for glob in globs)
         case HasCommunity(kind, value):
             field, size = _LISTS[kind]
             return list_contains(getattr(attrs, field), _octets(value, size))

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.net import Afi, Net
+if TYPE_CHECKING:
+    from podwire.agents.bird.core.net import Net
 
 
 class Source(enum.StrEnum):
@@ -108,13 +109,6 @@ class IfnameMatches:
 
 
 @dataclass(frozen=True, slots=True)
-class ProtoMatches:
-    """``proto ~ "glob"``: the protocol instance the route came from."""
-
-    globs: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class HasCommunity:
     """The value is in the route's list of that kind.
 
@@ -187,7 +181,6 @@ Condition = (
     | NextHopIn
     | SourceIn
     | IfnameMatches
-    | ProtoMatches
     | HasCommunity
     | PathContains
     | PathStartsWith
@@ -252,21 +245,6 @@ class AddCommunity:
 
 
 @dataclass(frozen=True, slots=True)
-class DeleteCommunity:
-    """``kind.delete(value)``."""
-
-    kind: CommunityKind
-    value: tuple[int, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class ClearCommunities:
-    """``kind.empty``."""
-
-    kind: CommunityKind
-
-
-@dataclass(frozen=True, slots=True)
 class PrependAs:
     """``bgp_path.prepend(asn)``, ``count`` times."""
 
@@ -282,19 +260,7 @@ class Call:
     body: tuple[Statement, ...]
 
 
-Statement = (
-    Accept
-    | Reject
-    | Return
-    | If
-    | Set
-    | Unset
-    | AddCommunity
-    | DeleteCommunity
-    | ClearCommunities
-    | PrependAs
-    | Call
-)
+Statement = Accept | Reject | Return | If | Set | Unset | AddCommunity | PrependAs | Call
 
 
 @dataclass(frozen=True, slots=True)
@@ -312,43 +278,3 @@ class Filter:
 
 ACCEPT_ALL: Final = Filter((Accept(),), "ACCEPT")
 REJECT_ALL: Final = Filter((Reject(),), "REJECT")
-
-
-__all__ = [
-    "ACCEPT_ALL",
-    "REJECT_ALL",
-    "Accept",
-    "AddCommunity",
-    "Afi",
-    "All",
-    "AnyOf",
-    "Attr",
-    "Call",
-    "ClearCommunities",
-    "CommunityKind",
-    "Compare",
-    "Condition",
-    "Const",
-    "Defined",
-    "DeleteCommunity",
-    "Filter",
-    "HasCommunity",
-    "If",
-    "IfnameMatches",
-    "Net",
-    "NetIn",
-    "NetPattern",
-    "NextHopIn",
-    "Not",
-    "PathContains",
-    "PathStartsWith",
-    "PrependAs",
-    "ProtoMatches",
-    "Reject",
-    "Return",
-    "Set",
-    "Source",
-    "SourceIn",
-    "Statement",
-    "Unset",
-]

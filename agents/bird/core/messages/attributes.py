@@ -149,13 +149,6 @@ def list_contains(values: bytes, value: bytes) -> bool:
     return at >= 0
 
 
-def list_delete(values: bytes, value: bytes) -> bytes:
-    """The list without a value."""
-    size = len(value)
-    parts = [values[at : at + size] for at in range(0, len(values), size)]
-    return b"".join(part for part in parts if part != value)
-
-
 def has_community(communities: bytes, value: int) -> bool:
     """True if a standard community (as one integer) is there."""
     return bool(communities) and list_contains(communities, value.to_bytes(4, "big"))

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.filters.evaluation import FilterContext, evaluate
+from podwire.agents.bird.core.filters.evaluation import evaluate
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.path import filter_context
 from podwire.agents.bird.core.routes.export import may_export
 from podwire.agents.bird.core.snapshot import route_info
 from podwire.agents.bird.core.states import ProtoState
@@ -272,9 +273,7 @@ class Listing:
         for path in offered:
             attrs = path.attrs
             if self._command.export != "preexport":
-                dev = path.nexthops[0].dev if path.nexthops else ""
-                context = FilterContext(path.channel.source, dev, path.channel.name)
-                verdict = evaluate(export_filter, net, path.attrs, context)
+                verdict = evaluate(export_filter, net, path.attrs, filter_context(path))
                 if verdict.accept is (self._command.export == "noexport"):
                     continue
                 attrs = verdict.attrs

@@ -13,7 +13,6 @@ import pytest
 from podwire.agents.bird.core.config import Limit, LimitAction
 from podwire.agents.bird.core.messages.message import UPDATE
 from podwire.agents.bird.core.net import Afi, Net, parse_address
-from podwire.agents.bird.core.snapshot import routes
 from podwire.agents.bird.ctl.core.command import Symbols, parse
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.expression import matches, parse_expression
@@ -25,7 +24,14 @@ from podwire.agents.bird.ctl.server import MAX_COMMAND, MAX_SESSIONS
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_node import attributes, neighbor, node
 from tests.support.bgp.bgp_routes import routes_of
-from tests.support.bgp.bgp_speakers import World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import (
+    World,
+    bgp,
+    calico_bgp,
+    channel,
+    speaker_config,
+    table_routes,
+)
 from tests.support.bgp.bgp_updates import update
 from tests.support.bgp.bird_ctl import controlled, session, utc
 
@@ -123,7 +129,7 @@ def test_routes_of_the_tutorials_node() -> None:
     times = Times(Dialect.BIRD1, now=3.0, wall=utc)
     lines = [
         line.text
-        for route in routes(peer.speaker)
+        for route in table_routes(peer.speaker)
         for line in show_route(route, times, first=True, detail=False)
     ]
     assert lines == [

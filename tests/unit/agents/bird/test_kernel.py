@@ -29,7 +29,6 @@ from podwire.agents.bird.core.messages.capabilities import Capabilities
 from podwire.agents.bird.core.messages.message import UPDATE
 from podwire.agents.bird.core.net import Afi, Net, parse_address
 from podwire.agents.bird.core.routes import adj_rib_out as export
-from podwire.agents.bird.core.snapshot import routes
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.netlink import NamespacePort
 from podwire.emulator.base.errors import UsageError
@@ -38,7 +37,7 @@ from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.show.route import render_ip_route
 from tests.support.bgp.bgp_node import DIRECT, KERNEL, attributes, config, neighbor, node
 from tests.support.bgp.bgp_routes import routes_of
-from tests.support.bgp.bgp_speakers import HandPeer, bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import HandPeer, bgp, channel, speaker_config, table_routes
 from tests.support.bgp.bgp_updates import update
 
 if TYPE_CHECKING:
@@ -101,7 +100,7 @@ def test_a_next_hop_without_a_route_becomes_unreachable_and_recovers() -> None:
 
 def test_table_of_direct_and_learned_routes() -> None:
     peer = neighbor(node())
-    found = [(str(r.net), r.protocol, r.attrs.preference) for r in routes(peer.speaker)]
+    found = [(str(r.net), r.protocol, r.attrs.preference) for r in table_routes(peer.speaker)]
     assert found == [
         ("0.0.0.0/0", "kernel1", 10),
         ("10.10.64.0/20", "direct1", 240),
@@ -260,7 +259,7 @@ def test_an_interface_that_goes_down_removes_its_network(name: str) -> None:
     peer = neighbor(ns)
     ns.link_set(name, up=False)
     peer.pass_time(2.1)
-    assert name not in {nexthop.dev for r in routes(peer.speaker) for nexthop in r.nexthops}
+    assert name not in {nexthop.dev for r in table_routes(peer.speaker) for nexthop in r.nexthops}
 
 
 def test_leaving_for_a_restart_leaves_the_kernel_as_it_is() -> None:

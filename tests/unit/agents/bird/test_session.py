@@ -13,8 +13,16 @@ from podwire.agents.bird.core.config import (
 from podwire.agents.bird.core.messages.capabilities import Capabilities, Restart
 from podwire.agents.bird.core.messages.message import NOTIFICATION, OPEN, UPDATE
 from podwire.agents.bird.core.net import Afi, Net
-from podwire.agents.bird.core.snapshot import protocols, routes
-from tests.support.bgp.bgp_speakers import HandPeer, World, bgp, calico_bgp, channel, speaker_config
+from podwire.agents.bird.core.snapshot import protocols
+from tests.support.bgp.bgp_speakers import (
+    HandPeer,
+    World,
+    bgp,
+    calico_bgp,
+    channel,
+    speaker_config,
+    table_routes,
+)
 
 ADD_PATH_V4 = Capabilities(
     families=(1,), route_refresh=True, as4=64512, add_path=((1, 3),), enhanced_refresh=True
@@ -65,7 +73,7 @@ def test_a_changed_preference_of_static_routes_sends_no_update() -> None:
     peer.speaker.configure(config(150), now=peer.now)
     peer.pump()
     assert peer.received == []
-    assert [r.attrs.preference for r in routes(peer.speaker)] == [150]
+    assert [r.attrs.preference for r in table_routes(peer.speaker)] == [150]
 
 
 def test_a_withdrawn_block_is_removed_by_the_peer() -> None:
@@ -98,7 +106,7 @@ def test_each_family_has_its_own_preference() -> None:
     world.add(speaker_config("10.0.0.2", [two]))
     assert world.run(5, lambda: world.table("10.0.0.2", Afi.IPV6))
     for afi, preference in ((Afi.IPV4, 120), (Afi.IPV6, 130)):
-        (route,) = routes(world.speakers["10.0.0.2"], afi)
+        (route,) = table_routes(world.speakers["10.0.0.2"], afi)
         assert route.attrs.preference == preference
 
 
