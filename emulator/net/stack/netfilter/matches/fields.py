@@ -33,6 +33,7 @@ class CommentMatch(Match):
 
     name: ClassVar[str] = "comment"
     options: ClassVar = {"--comment": 1}
+    reads: ClassVar = READS_ADDRESSES
 
     text: str
 
@@ -43,10 +44,6 @@ class CommentMatch(Match):
 
     def varied(self, option: str, value: str, scope: RuleScope) -> Self | None:
         return type(self)(value[:MAX_COMMENT])
-
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
 
     def save(self) -> str:
         return f"--comment {quote(self.text)}"
@@ -61,6 +58,7 @@ class MarkMatch(Match):
 
     name: ClassVar[str] = "mark"
     options: ClassVar = {"--mark": 1}
+    reads: ClassVar = READS_ADDRESSES
 
     value: int
     mask: int = 0xFFFFFFFF
@@ -72,10 +70,6 @@ class MarkMatch(Match):
         item = require(found, cls.name, "--mark")
         value, mask = parse_masked(item.values[0], cls.name, "--mark")
         return cls(value, mask, item.inverted)
-
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
 
     def save(self) -> str:
         return f"{'! ' if self.inverted else ''}--mark {masked(self.value, self.mask)}"
@@ -95,6 +89,7 @@ class ConnmarkMatch(MarkMatch):
     """-m connmark: the same for the mark of the connection."""
 
     name: ClassVar[str] = "connmark"
+    needs_conntrack: ClassVar = True
 
     def listing(self, numeric: bool) -> str:
         return f"connmark match {'!' if self.inverted else ''} {masked(self.value, self.mask)}"
@@ -104,10 +99,6 @@ class ConnmarkMatch(MarkMatch):
         return lambda packet, _in, _out: (
             packet.ct is not None and (packet.ct.mark & mask == value) is not inverted
         )
-
-    @property
-    def needs_conntrack(self) -> bool:
-        return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +117,7 @@ class PhysdevMatch(Match):
         "--physdev-is-out": 0,
         "--physdev-is-bridged": 0,
     }
+    reads: ClassVar = READS_ADDRESSES
 
     # (option, inverted, device name or ""), in the order iptables prints them
     tests: tuple[tuple[str, bool, str], ...]
@@ -142,10 +134,6 @@ class PhysdevMatch(Match):
         if not tests:
             raise ParameterError("PHYSDEV: no physdev option specified")
         return cls(tuple(tests))
-
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
 
     def save(self) -> str:
         return " ".join(

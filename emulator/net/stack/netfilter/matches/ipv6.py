@@ -81,6 +81,7 @@ class HopLimitMatch(Match):
     name: ClassVar[str] = "hl"
     options: ClassVar = {"--hl-eq": 1, "--hl-lt": 1, "--hl-gt": 1}
     aliases: ClassVar = {"--hl": "--hl-eq"}
+    volatile: ClassVar = True
 
     sign: str
     value: int
@@ -111,10 +112,6 @@ class HopLimitMatch(Match):
 
     def listing(self, numeric: bool) -> str:
         return f"HL match HL {self.sign} {self.value}"
-
-    @property
-    def volatile(self) -> bool:
-        return True
 
     def compile(self, env: RuleEnvironment) -> Predicate:
         compare, value = _COMPARISONS[self.sign][1], self.value

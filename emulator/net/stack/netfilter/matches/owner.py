@@ -59,6 +59,7 @@ class OwnerMatch(Match):
 
     name: ClassVar[str] = "owner"
     options: ClassVar = {"--uid-owner": 1, "--gid-owner": 1, "--socket-exists": 0}
+    chains: ClassVar = frozenset({"OUTPUT", "POSTROUTING"})
 
     uid: IdTest | None
     gid: IdTest | None
@@ -91,10 +92,6 @@ class OwnerMatch(Match):
         return self._text(
             "owner socket exists", "owner UID match", "owner GID match", numeric=numeric
         )
-
-    @property
-    def chains(self) -> frozenset[str]:
-        return frozenset({"OUTPUT", "POSTROUTING"})
 
     @property
     def volatile(self) -> bool:

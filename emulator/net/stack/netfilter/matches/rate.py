@@ -44,6 +44,7 @@ class StatisticMatch(Match):
 
     name: ClassVar[str] = "statistic"
     options: ClassVar = {"--mode": 1, "--probability": 1, "--every": 1, "--packet": 1}
+    volatile: ClassVar = True
 
     mode: str
     probability: int = 0
@@ -100,10 +101,6 @@ class StatisticMatch(Match):
     def listing(self, numeric: bool) -> str:
         return f"statistic {self._text('')}"
 
-    @property
-    def volatile(self) -> bool:
-        return True
-
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         inverted = self.inverted
         if self.mode == "random":
@@ -147,6 +144,7 @@ class LimitMatch(Match):
 
     name: ClassVar[str] = "limit"
     options: ClassVar = {"--limit": 1, "--limit-burst": 1}
+    volatile: ClassVar = True
 
     period: int
     burst: int = LIMIT_BURST
@@ -180,10 +178,6 @@ class LimitMatch(Match):
 
     def listing(self, numeric: bool) -> str:
         return f"limit: avg {self._rate()} burst {self.burst}"
-
-    @property
-    def volatile(self) -> bool:
-        return True
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         period_s, burst, clock = self.period / LIMIT_SCALE, float(self.burst), env.clock
@@ -243,6 +237,7 @@ class RecentMatch(Match):
         "--rsource": 0,
         "--rdest": 0,
     }
+    volatile: ClassVar = True
 
     command: str
     inverted: bool = False
@@ -325,10 +320,6 @@ class RecentMatch(Match):
 
     def kernel_rejects(self, scope: RuleScope) -> bool:
         return self.command in ("set", "remove") and bool(self.seconds or self.hitcount)
-
-    @property
-    def volatile(self) -> bool:
-        return True
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         table, clock, command = env.recent.get(self.list_name), env.clock, self.command

@@ -59,6 +59,7 @@ class AddrtypeMatch(Match):
         "--limit-iface-in": 0,
         "--limit-iface-out": 0,
     }
+    reads: ClassVar = READS_ADDRESSES
 
     src_types: int = 0
     dst_types: int = 0
@@ -86,10 +87,6 @@ class AddrtypeMatch(Match):
             "--limit-iface-in" in found,
             "--limit-iface-out" in found,
         )
-
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
 
     def save(self) -> str:
         parts: list[str] = []
@@ -186,6 +183,8 @@ class RpfilterMatch(Match):
     name: ClassVar[str] = "rpfilter"
     options: ClassVar = {"--loose": 0, "--validmark": 0, "--accept-local": 0, "--invert": 0}
     tables: ClassVar = frozenset({"raw", "mangle"})
+    reads: ClassVar = READS_ADDRESSES
+    chains: ClassVar = frozenset({"PREROUTING"})
 
     loose: bool = False
     valid_mark: bool = False
@@ -201,19 +200,11 @@ class RpfilterMatch(Match):
         flags = (self.loose, self.valid_mark, self.accept_local, self.inverted)
         return [o for o, is_set in zip(self.options, flags, strict=True) if is_set]
 
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
-
     def save(self) -> str:
         return " ".join(self._words())
 
     def listing(self, numeric: bool) -> str:
         return " ".join(("rpfilter", *(word[2:] for word in self._words())))
-
-    @property
-    def chains(self) -> frozenset[str]:
-        return frozenset({"PREROUTING"})
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         view = env.view

@@ -83,6 +83,7 @@ class ConntrackMatch(Match):
 
     name: ClassVar[str] = "conntrack"
     options: ClassVar = {f"--{option}": 1 for option in _ORDER}
+    needs_conntrack: ClassVar = True
 
     # (option, inverted, numbers), in the order iptables prints them
     tests: tuple[_Test, ...]
@@ -115,10 +116,6 @@ class ConntrackMatch(Match):
             f"{'! ' if inverted else ''}{option} {_format(option, numbers, save=False)}"
             for option, inverted, numbers in self.tests
         )
-
-    @property
-    def needs_conntrack(self) -> bool:
-        return True
 
     @property
     def volatile(self) -> bool:
@@ -276,6 +273,8 @@ class StateMatch(Match):
 
     name: ClassVar[str] = "state"
     options: ClassVar = {"--state": 1}
+    reads: ClassVar = READS_ADDRESSES
+    needs_conntrack: ClassVar = True
 
     states: int
     inverted: bool = False
@@ -289,19 +288,11 @@ class StateMatch(Match):
     def _names(self) -> str:
         return _format("ctstate", (self.states,), save=True)
 
-    @property
-    def reads(self) -> int:
-        return READS_ADDRESSES
-
     def save(self) -> str:
         return f"{'! ' if self.inverted else ''}--state {self._names()}"
 
     def listing(self, numeric: bool) -> str:
         return f"{'! ' if self.inverted else ''}state {self._names()}"
-
-    @property
-    def needs_conntrack(self) -> bool:
-        return True
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         states, inverted = self.states, self.inverted

@@ -39,6 +39,8 @@ _DST_CHAINS: Final = frozenset({"PREROUTING", "OUTPUT"})
 class _NatTarget(Target):
     """Addresses and ports of a translation; None where the rule names none."""
 
+    needs_conntrack: ClassVar = True
+
     ip_min: int | None = None
     ip_max: int | None = None
     port_min: int | None = None
@@ -47,10 +49,6 @@ class _NatTarget(Target):
     random: bool = False
     random_fully: bool = False
     persistent: bool = False
-
-    @property
-    def needs_conntrack(self) -> bool:
-        return True
 
     def _ports(self) -> str:
         if self.port_min is None:

@@ -198,6 +198,7 @@ class ConnmarkTarget(Target):
         "--nfmask": 1,
         "--ctmask": 1,
     }
+    needs_conntrack: ClassVar = True
 
     mode: str
     value: int = 0
@@ -244,10 +245,6 @@ class ConnmarkTarget(Target):
         else:
             tail = f" ctmask {self.ctmask:#x} nfmask ~{self.nfmask:#x}"
         return f"CONNMARK {self.mode}{tail}"
-
-    @property
-    def needs_conntrack(self) -> bool:
-        return True
 
     def compile(self, env: RuleEnvironment) -> Action:
         mode, value, mask = self.mode, self.value, self.mask
