@@ -6,24 +6,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
-from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Wanted
 from podwire.emulator.kube.client.meta import join_key
 from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.packet import UDP
 
 if TYPE_CHECKING:
-    from collections.abc import (
-        Callable,
-        Generator,
-        Iterable,
-        Iterator,
-        Mapping,
-        MutableMapping,
-        Sequence,
-    )
+    from collections.abc import Callable, Generator, Iterator, MutableMapping, Sequence
 
-    from podwire.agents.kubeproxy.core.model import Backends, Key, PortId, ServicePort
+    from podwire.agents.kubeproxy.core.model import Backends, Key, PortId, Wanted
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.emulator.base.errors import PodwireError
     from podwire.emulator.host.control.node_state import ProxiedPort
@@ -145,24 +136,6 @@ class Proxier:
             if self._wanted.get(port) != wanted:
                 self._wanted[port] = wanted
                 self._changed[port] = None
-
-    def sync(
-        self, services: Iterable[ServicePort], endpoints: Mapping[Key, Backends]
-    ) -> tuple[NodePort, ...]:
-        """Apply the rules of these services and no others; returns the node ports.
-
-        Raises UsageError with the line that iptables-restore rejects.
-        """
-        ports: dict[str, list[Wanted]] = {name: [] for name in self._ports_of}
-        for service in services:
-            name = join_key(service.key.namespace, service.key.service)
-            wanted = Wanted(service, endpoints.get(service.key, NO_BACKENDS))
-            ports.setdefault(name, []).append(wanted)
-        for name, of_service in ports.items():
-            self.put_service(name, of_service)
-        for _ in self.steps():
-            pass
-        return self.node_ports
 
     def steps(self, *, complete: bool = True) -> Iterator[None]:
         """Apply what has changed, with pauses in which others may change the tables.

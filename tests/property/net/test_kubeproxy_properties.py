@@ -16,6 +16,7 @@ from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from tests.support.effort import examples
+from tests.support.net.kubeproxy_node import sync_rules
 from tests.support.net.proxy_rules import desired_ruleset, restore_text
 
 keys = st.builds(
@@ -127,6 +128,6 @@ def test_any_history_of_syncs_gives_the_state_of_the_last_sync(
     lived, fresh = Namespace(), Namespace()
     proxier = IptablesProxier(lived, node(profile))
     for services, endpoints in history:
-        proxier.sync(services, endpoints)
-    IptablesProxier(fresh, node(profile)).sync(*history[-1])
+        sync_rules(proxier, services, endpoints)
+    sync_rules(IptablesProxier(fresh, node(profile)), *history[-1])
     assert lived.netfilter.snapshot() == fresh.netfilter.snapshot()

@@ -25,6 +25,7 @@ from podwire.emulator.net.stack.records import NeighState
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import run_etcd
+from tests.support.net.kubeproxy_node import sync_rules
 from tests.support.net.plugged_kernels import Segment
 
 ETCD = "172.17.4.51"
@@ -292,7 +293,9 @@ def proxy(cluster: Cluster, *backends: Node, **more: Any) -> None:
     for node in cluster.nodes:
         config = NodeConfig(node.host.name, node.ip, Prefix.parse("10.2.0.0/16"))
         endpoints = [Endpoint(backend.pod_ip, 8080, backend is node) for backend in backends]
-        IptablesProxier(node.kernel.root, config).sync([service], {WEB: Backends.of(endpoints)})
+        sync_rules(
+            IptablesProxier(node.kernel.root, config), [service], {WEB: Backends.of(endpoints)}
+        )
 
 
 async def serve_names(node: Node) -> asyncio.AbstractServer:

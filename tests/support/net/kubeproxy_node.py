@@ -5,9 +5,10 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from podwire.agents.kubeproxy.core.model import Backends
+from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Backends, Wanted
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.daemon import make_proxier
+from podwire.emulator.kube.client.meta import join_key
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
@@ -17,8 +18,11 @@ from podwire.emulator.net.wire.tcp import SYN, Tcp
 from podwire.emulator.net.wire.udp import Udp
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
     from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort
     from podwire.agents.kubeproxy.core.ruleset import NodePort
+    from podwire.agents.kubeproxy.proxier import Proxier
 
 NODE_IP, CLIENT, POD, LOCAL_POD, REMOTE_POD = (
     "192.168.0.2", "203.0.113.2", "10.0.0.7", "10.180.0.5", "10.180.0.4",
@@ -48,6 +52,22 @@ class Namespace:
         self.netfilter = Netfilter(View(), clock=lambda: self.now, rng=random.Random(5))
 
 
+def sync_rules(
+    proxier: Proxier, services: Iterable[ServicePort], endpoints: Mapping[Key, Backends]
+) -> tuple[NodePort, ...]:
+    """Apply the rules of these services and no others; return the node ports."""
+    ports: dict[str, list[Wanted]] = {name: [] for name in proxier._ports_of}
+    for service in services:
+        name = join_key(service.key.namespace, service.key.service)
+        wanted = Wanted(service, endpoints.get(service.key, NO_BACKENDS))
+        ports.setdefault(name, []).append(wanted)
+    for name, of_service in ports.items():
+        proxier.put_service(name, of_service)
+    for _ in proxier.steps():
+        pass
+    return proxier.node_ports
+
+
 class Node:
     """A node with kube-proxy's rules; ``send`` asks where a new connection goes."""
 
@@ -63,7 +83,7 @@ class Node:
 
     def sync(self) -> tuple[NodePort, ...]:
         known = {key: Backends.of(found) for key, found in self.endpoints.items()}
-        return self.proxier.sync(self.services, known)
+        return sync_rules(self.proxier, self.services, known)
 
     def send(self, source: str, destination: str, dport: int, proto: str = "tcp") -> str:
         """Return ``ip:port`` (with `` masq``), REJECT or DROP of a new connection."""

@@ -26,7 +26,7 @@ from podwire.emulator.net.stack.packet import UDP, Packet
 from podwire.emulator.net.wire import ip, udp
 from tests.support.apiserver.kube_fakes import FakeApi
 from tests.support.net.kernel_timers import KernelTimers
-from tests.support.net.kubeproxy_node import Namespace
+from tests.support.net.kubeproxy_node import Namespace, sync_rules
 from tests.support.waiting import until
 from tests.unit.agents.kubeproxy.test_daemon import Proxy
 
@@ -90,7 +90,7 @@ def test_a_proxier_deletes_only_stale_entries_of_its_version(mode: Any, changed:
         (port,) = read_service(SERVICE, version=version)
         # With this port, the other version's entry looks like one of the node port.
         port = dataclasses.replace(port, node_port=53)
-        proxiers[version].sync([port], {port.key: Backends.of([Endpoint(pod, 5353)])})
+        sync_rules(proxiers[version], [port], {port.key: Backends.of([Endpoint(pod, 5353)])})
 
     for version, cluster_ip in zip(NODES, SERVICE["spec"]["clusterIPs"], strict=True):
         sync(version, PODS[version])

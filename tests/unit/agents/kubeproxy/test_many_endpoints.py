@@ -23,7 +23,7 @@ from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire import ipv4
 from podwire.emulator.net.wire.tcp import SYN, Tcp
 from tests.support.effort import examples
-from tests.support.net.kubeproxy_node import View
+from tests.support.net.kubeproxy_node import View, sync_rules
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def rules_in(text: str) -> int:
 def test_only_the_chains_that_differ_are_written(monkeypatch: pytest.MonkeyPatch) -> None:
     namespace = Namespace()
     proxier = IptablesProxier(namespace, NODE)
-    proxier.sync(SERVICES, endpoints(50))
+    sync_rules(proxier, SERVICES, endpoints(50))
     rules = namespace.rules()
     written: list[str] = []
     restore = namespace.netfilter.restore_in_steps
@@ -119,27 +119,27 @@ def test_only_the_chains_that_differ_are_written(monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(namespace.netfilter, "restore_in_steps", note)
     known = endpoints(50) | {SERVICES[3].key: Backends.of(some(3, 49))}
-    proxier.sync(SERVICES, known)
+    sync_rules(proxier, SERVICES, known)
     # The service's chain has a rule less, and the endpoint's chain had two.
     assert namespace.rules() == rules - 3
     assert written[0].count("\n") < 60
-    proxier.sync(SERVICES, known)
+    sync_rules(proxier, SERVICES, known)
     assert len(written) == 1
     # Another port changes two rules: endpoints and their shares stay as they are.
     moved = [*SERVICES[:3], dataclasses.replace(SERVICES[3], port=81), *SERVICES[4:]]
-    proxier.sync(moved, known)
+    sync_rules(proxier, moved, known)
     assert sum(map(rules_in, written[1:])) == 2
 
 
 def test_what_others_flushed_is_written_again() -> None:
     namespace = Namespace()
     proxier = IptablesProxier(namespace, NODE)
-    proxier.sync(SERVICES, endpoints(5))
+    sync_rules(proxier, SERVICES, endpoints(5))
     rules = namespace.rules()
     chain = next(name for name in namespace.netfilter.tables["nat"].chains if "SVC" in name)
     namespace.netfilter.restore(f"*nat\n-F {chain}\nCOMMIT\n")
     assert namespace.rules() == rules - 6
-    proxier.sync(SERVICES, endpoints(5))
+    sync_rules(proxier, SERVICES, endpoints(5))
     assert namespace.rules() == rules
 
 
@@ -154,15 +154,17 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
         gone = rng.sample(here, rng.choice([1, 15, 90]))
         here = [endpoint for endpoint in here if endpoint not in gone]
         here += [Endpoint(f"10.99.{rng.randrange(250)}.{rng.randrange(250)}", 80) for _ in gone]
-        proxier.sync([service], {service.key: Backends.of(here)})
+        sync_rules(proxier, [service], {service.key: Backends.of(here)})
     changed = ServicePort(service.key, "tcp", service.cluster_ip, 81, node_port=30081)
-    proxier.sync([changed], {service.key: Backends.of(here)})
+    sync_rules(proxier, [changed], {service.key: Backends.of(here)})
     assert proxier.node_ports == (("tcp", 30081, 4),)
     met = Counter(namespace.send(changed) for _ in range(20 * len(here)))
     assert set(met) == {str(endpoint) for endpoint in here}
     # Chi squared with 199 degrees of freedom is below 267 in 999 of 1000 fair runs.
     assert sum((count - 20) ** 2 / 20 for count in met.values()) < 267
-    IptablesProxier(fresh := Namespace(), NODE).sync([changed], {service.key: Backends.of(here)})
+    sync_rules(
+        IptablesProxier(fresh := Namespace(), NODE), [changed], {service.key: Backends.of(here)}
+    )
     assert namespace.rules() == fresh.rules()
 
 
@@ -192,7 +194,7 @@ def test_lazy_endpoint_chains_have_the_same_rules_once_materialized(
         }
         kept = services[: rng.choice([2, 3, 3])]
         for proxier in proxiers:
-            proxier.sync(kept, wanted)
+            sync_rules(proxier, kept, wanted)
         seen = read.netfilter.snapshot()
         unread_chains += len(unread.netfilter.tables["nat"].pending)
     assert unread_chains
@@ -209,7 +211,7 @@ def test_a_change_is_written_on_the_first_read_or_connection() -> None:
     proxier = IptablesProxier(namespace, NODE)
     service, other = SERVICES[:2]
     refused: list[object] = []
-    proxier.sync([service], {service.key: Backends.of(some(0, 3))})
+    sync_rules(proxier, [service], {service.key: Backends.of(some(0, 3))})
 
     def change(wanted: ServicePort, *endpoints: Endpoint) -> bool:
         proxier.put_service(f"ns/{wanted.key.service}", [Wanted(wanted, Backends.of(endpoints))])
@@ -224,7 +226,7 @@ def test_a_change_is_written_on_the_first_read_or_connection() -> None:
     # The endpoints of both have rules now, whose counters a packet may have changed.
     assert not change(service, Endpoint("10.77.0.3", 80))
     third = SERVICES[2]
-    proxier.sync([third], {third.key: Backends.of(some(2, 3))})
+    sync_rules(proxier, [third], {third.key: Backends.of(some(2, 3))})
     assert change(third, Endpoint("10.77.0.4", 80))
     assert "--to-destination 10.77.0.4:80" in run_iptables(netfilter, ["-t", "nat", "-S"]).stdout
     # These open ports, or concern packets of connections that are there.

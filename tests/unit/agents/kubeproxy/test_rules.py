@@ -15,7 +15,7 @@ from podwire.agents.kubeproxy.daemon import make_proxier
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
-from tests.support.net.kubeproxy_node import Namespace
+from tests.support.net.kubeproxy_node import Namespace, sync_rules
 from tests.support.net.proxy_rules import desired_ruleset, read_slices, restore_text
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -315,5 +315,5 @@ def test_which_releases_drop_invalid_packets(era: str, liberal: int, drops: bool
     namespace = Namespace()
     namespace.sysctl[TCP_BE_LIBERAL] = liberal
     node = NodeConfig("node-a", "192.168.0.2", behavior=ERAS[era].kube_proxy)
-    make_proxier(namespace, node).sync([], {})
+    sync_rules(make_proxier(namespace, node), [], {})
     assert ("--ctstate INVALID" in str(namespace.netfilter.snapshot())) is drops
