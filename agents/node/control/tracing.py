@@ -79,7 +79,7 @@ class Tracer:
     # Traces
 
     async def trace_arm(self, call: Call) -> None:
-        """Serve ``NodeClient.trace_arm``."""
+        """Start recording the steps of one probe; for earlier releases."""
         self._arm(_parse(call.param("probe", dict)), 0.0)
 
     async def trace_arm_all(self, call: Call) -> float:
@@ -89,7 +89,7 @@ class Tracer:
         return self._kernel.clock()
 
     async def trace_collect(self, call: Call) -> list[Step]:
-        """Serve ``NodeClient.trace_collect``."""
+        """Stop recording, and return the steps since ``trace_arm``; for earlier releases."""
         return self._collect(next(reversed(self._traces))) if self._traces else []
 
     async def trace_collect_all(self, call: Call) -> list[list[Step]]:
