@@ -66,11 +66,11 @@ class Services:
     def __init__(
         self, config: NodeConfig, env: RoleEnv, platform: Platform, kernel: Kernel, uplink: Uplink
     ) -> None:
-        self._config = config
+        self.config = config
         self._env = env
         self._platform = platform
-        self._kernel = kernel
-        self._uplink = uplink
+        self.kernel = kernel
+        self.uplink = uplink
         self._routes = RouteNotices((layer.main for layer in kernel.root.layers()), env)
         self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
@@ -113,40 +113,25 @@ class Services:
     @cached_property
     def enforces_policies(self) -> bool:
         """Whether the pod network enforces NetworkPolicies."""
-        return self._config.pod_network.control_plane().enforces_policies
-
-    @property
-    def config(self) -> NodeConfig:
-        """The node's settings."""
-        return self._config
-
-    @property
-    def kernel(self) -> Kernel:
-        """The node's kernel."""
-        return self._kernel
-
-    @property
-    def uplink(self) -> Uplink:
-        """The node's connection to the other machines."""
-        return self._uplink
+        return self.config.pod_network.control_plane().enforces_policies
 
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
-        config, env = self._config, self._env
+        config, env = self.config, self._env
         if self.router is not None:
             await self._run_router(self.router)
             return
         if not config.has_kubelet:
             self.is_ready = True
             env.ready(f"machine {config.name}")
-            await self._uplink.run()
+            await self.uplink.run()
             return
         async with EtcdClient(
             config.etcd_endpoints,
             access=config.etcd_access,
             rng=env.rng,
             notices=env.server(ETCD),
-            network=self._uplink.servers,
+            network=self.uplink.servers,
         ) as etcd:
             pods, run_network = self._create_network(self._machine(etcd))
             self.waiting_for |= {*pods.daemons}
@@ -173,29 +158,29 @@ class Services:
 
         self.waiting_for.add(BIRD)
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._uplink.run(), name="node.uplink")
+            group.create_task(self.uplink.run(), name="node.uplink")
             env = self._daemon_env(BIRD)
             await self.faults.programs.supervise(BIRD, env, router.run, before_kill)
 
     def _create_network(self, machine: Machine) -> tuple[NodeNetwork, RunNetwork]:
-        network = self._config.pod_network
+        network = self.config.pod_network
         # These follow the cluster's nodes by themselves.
         if network.units or network.discovers_nodes:
             pods = network.node(machine)
-            self._uplink.on_peers = pods.peers_changed
+            self.uplink.on_peers = pods.peers_changed
             return pods, pods.run
         from podwire.agents.node.units.network_restarts import NetworkRestarts
 
         restarts = NetworkRestarts(machine, self._use_network)
-        self._uplink.on_peers = restarts.peers_changed
+        self.uplink.on_peers = restarts.peers_changed
         return restarts.pods, restarts.run
 
     def _use_network(self, pods: NodeNetwork) -> None:
         self.pods = pods
-        self._uplink.host_ports.set_network_ports(pods.host_ports)
+        self.uplink.host_ports.set_network_ports(pods.host_ports)
 
     async def _run_daemons(self, pods: NodeNetwork, run_network: RunNetwork) -> None:
-        config, uplink = self._config, self._uplink
+        config, uplink = self.config, self.uplink
         async with asyncio.TaskGroup() as group:
             if config.system_pods and config.runs_kubernetes:
                 group.create_task(self._use_system_pods(pods), name="node.system-pods")
@@ -233,7 +218,7 @@ class Services:
         from podwire.agents.metallb.layer2 import run_layer_2
         from podwire.agents.node.units.layer2_speaker import layer_2_node
 
-        node = layer_2_node(self._config, self._uplink, self._speaker, self._speaker_state)
+        node = layer_2_node(self.config, self.uplink, self._speaker, self._speaker_state)
         await self._supervise_speaker(lambda env: run_layer_2(node, env))
 
     async def _run_speaker_container(self, ctx: ContainerContext) -> int:
@@ -245,15 +230,15 @@ class Services:
 
     async def _run_bgp_speaker(self, pods: NodeNetwork) -> None:
         """Run MetalLB's speaker; where it rarely has peers, only once a Service uses BGP."""
-        config = self._config
+        config = self.config
         if pods.peers_with_routers or not config.topology.is_routed:
             await self._needs_bgp.wait()
         from podwire.agents.node.units.bgp_speaker import create_speaker
 
         speaker = create_speaker(
             config,
-            self._kernel,
-            self._uplink,
+            self.kernel,
+            self.uplink,
             self._needs_bgp,
             self._speaker_state,
             peers_with_routers=pods.peers_with_routers,
@@ -270,12 +255,12 @@ class Services:
         from podwire.agents.node.system_pods.pods import SystemPods
 
         system = self.system_pods = SystemPods(
-            self._config, self._kernel, self.faults, pods, self._proxy_nodes()
+            self.config, self.kernel, self.faults, pods, self._proxy_nodes()
         )
         self.waiting_for.add(SYSTEM_PODS)
         self._has_rules.set()  # the kubelet starts kube-proxy
         on_ready = self._daemon_env(SYSTEM_PODS).on_ready
-        return system.start(self._uplink.servers, on_ready, gathers=self._env.gathers)
+        return system.start(self.uplink.servers, on_ready, gathers=self._env.gathers)
 
     async def change_unit(
         self, name: str, ended: tuple[str, ...], added: ProcessFault | None
@@ -295,17 +280,17 @@ class Services:
             # Restarts of daemons are not reported again.
             if not self.waiting_for and not self.is_ready:
                 self.is_ready = True
-                self._env.ready(f"{self._config.machine.kind} {self._config.name}")
+                self._env.ready(f"{self.config.machine.kind} {self.config.name}")
 
         return dataclasses.replace(self._env.child(name), on_ready=ready)
 
     def _machine(self, etcd: EtcdClient) -> Machine:
         """Return the node's resources for its pod network."""
-        config, uplink = self._config, self._uplink
+        config, uplink = self.config, self.uplink
         return Machine(
             config=dataclasses.replace(config, kubeconfig=config.kubeconfig_of("network")),
             env=self._env,
-            kernel=self._kernel,
+            kernel=self.kernel,
             nic=config.machine.nic.name,
             sockets=self._platform.daemon_sockets(uplink.network),
             etcd=etcd,
@@ -323,7 +308,7 @@ class Services:
 
     def _proxy_nodes(self) -> list[ProxyNode]:
         """Return kube-proxy's settings for each IP version, primary first."""
-        config = self._config
+        config = self.config
         return [
             ProxyNode(
                 config.kubernetes_name,
@@ -336,7 +321,7 @@ class Services:
         ]
 
     async def _run_kubeproxy(self) -> None:
-        config, uplink, system = self._config, self._uplink, self.system_pods
+        config, uplink, system = self.config, self.uplink, self.system_pods
         nodes = self._proxy_nodes()
         proxy = KubeProxyConfig(
             config.kubeconfig_of("kube-proxy"),
@@ -354,17 +339,17 @@ class Services:
         async def run(on_ready: Callable[[str], None]) -> None:
             node, *others = nodes if system is None else system.proxies
             current = dataclasses.replace(proxy, node=node, secondary=next(iter(others), None))
-            await run_kubeproxy(current, dataclasses.replace(env, on_ready=on_ready), self._kernel)
+            await run_kubeproxy(current, dataclasses.replace(env, on_ready=on_ready), self.kernel)
 
         await self.faults.programs.run(KUBE_PROXY, run, env.on_ready)
 
     def _metrics(self) -> Iterable[Metric]:
         from podwire.agents.node.control.metrics import network_metrics
 
-        return network_metrics(self._kernel, self)
+        return network_metrics(self.kernel, self)
 
     async def _run_kubelet(self, pods: NodeNetwork) -> None:
-        config, uplink = self._config, self._uplink
+        config, uplink = self.config, self.uplink
         kubelet = kubelet_config(
             config,
             pods,
@@ -386,8 +371,8 @@ class Services:
         await run_kubelet(
             kubelet,
             env,
-            self._kernel,
-            WithHostPorts(pods.plugin, self._kernel, config.root),
+            self.kernel,
+            WithHostPorts(pods.plugin, self.kernel, config.root),
             uplink.network,
             servers=uplink.servers,
             on_created=self._set_kubelet,
@@ -429,16 +414,16 @@ class Services:
 
     async def _until_reachable(self) -> None:
         """Return when packets pass between this node and the API server."""
-        for relay in self._config.relays:
+        for relay in self.config.relays:
             if relay.name == "controlplane":
-                await self._uplink.links.until_up(relay.ip)
+                await self.uplink.links.until_up(relay.ip)
 
     def host_namespaces(self) -> HostNamespaces:
         """Return the host network namespaces of real programs, which few nodes have."""
         if self._host_namespaces is None:
             from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 
-            self._host_namespaces = HostNamespaces(self._kernel, self._env.child("programs").log)
+            self._host_namespaces = HostNamespaces(self.kernel, self._env.child("programs").log)
         return self._host_namespaces
 
     def host_namespace_of(self, ns: NetNs) -> HostNamespace | None:
