@@ -6,16 +6,7 @@ import json
 from typing import Any
 
 from podwire.emulator.kube.apimachinery.release import VERSION
-
-
-def varint(value: int) -> bytes:
-    """A protobuf varint."""
-    out = bytearray()
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
+from podwire.etcd.core.encoding.protowire import varint
 
 
 def field(number: int, data: bytes | str) -> bytes:

@@ -33,6 +33,7 @@ from podwire.emulator.kube.apimachinery.status import (
     too_large_revision,
     unavailable,
 )
+from podwire.etcd.client import prefix_end
 
 if TYPE_CHECKING:
     import logging
@@ -219,7 +220,7 @@ class Cache:
 
     async def _follow(self) -> None:
         first = min((PREFIX, *self._roots))
-        end = _prefix_end(max((PREFIX, *self._roots)))
+        end = prefix_end(max((PREFIX, *self._roots)))
         async with self._store.watch(first, end, self.revision + 1) as batches:
             async for changes, revision in batches:
                 for change in changes:
@@ -345,11 +346,6 @@ class Cache:
         for bucket in self._buckets.values():
             for deliver in bucket.watchers.every():
                 deliver(None)
-
-
-def _prefix_end(prefix: bytes) -> bytes:
-    """The first key after all that begin with ``prefix``, which ends in a slash."""
-    return prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 def _registry_split(key: bytes) -> tuple[str, str]:
