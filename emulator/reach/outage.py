@@ -13,6 +13,7 @@ from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.reach.world.cluster_file import ROLE_LABELS
 from podwire.emulator.reach.world.install import settle
 
 if TYPE_CHECKING:
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.world.plan import World
 
 ZONE: Final = "topology.kubernetes.io/zone"
-_ROLES: Final = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 _UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 # Virtual time.  A pod that tolerates an unreachable node for longer counts as never evicted.
 MAX_TOLERATION_S: Final = 900
@@ -50,7 +50,7 @@ class Outage(NamedTuple):
             raise UsageError("--without: no node would be left")
         if world.api_node not in nodes:
             return cls(nodes)
-        if any(each.labels.keys() & _ROLES for each in left):
+        if any(each.labels.keys() & ROLE_LABELS for each in left):
             return cls(nodes, False, ("The other control plane nodes are assumed to take over.",))
         return cls(nodes, True, ("No control plane is left, so no pod or endpoint is replaced.",))
 

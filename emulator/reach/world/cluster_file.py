@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.inputs.model import Inputs
 
 API_SERVICE: Final = "default/kubernetes"
-_ROLES: Final = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
+ROLE_LABELS: Final = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 # The gateway, etcd, the API server and the client.
 _OTHER_MACHINES: Final = 4
 
@@ -79,7 +79,7 @@ class Site:
         free = space.hosts(subnet, taken, _OTHER_MACHINES + len(self.nodes) - len(known) + 1)
         gateway, etcd, client = (format_ip(next(free)) for _ in range(3))
         masters = [
-            each for each in self.nodes if each.labels.keys() & _ROLES and each.serves is None
+            each for each in self.nodes if each.labels.keys() & ROLE_LABELS and each.serves is None
         ]
         api_node = next((each for each in self.nodes if api_ip and each.ip == api_ip), None)
         if (api_node := api_node or (masters[0] if masters and not api_ip else None)) is None:
