@@ -120,21 +120,17 @@ def own_status(status: Object) -> Object:
 def qos_class(pod: PodSpec) -> str:
     """Guaranteed, Burstable or BestEffort, from cpu and memory alone."""
     containers = pod.init_containers + pod.containers
-    if not any(each.resources for each in containers):
-        return "BestEffort"
-    burstable = guaranteed = False
-    exact = True
+    has_any, is_exact = False, True
     for container in containers:
         limits = container.resources.get("limits") or {}
         requests = container.resources.get("requests") or {}
-        burstable = burstable or bool(limits or requests)
-        guaranteed = bool(limits)
+        has_any = has_any or bool(limits or requests)
         for name in ("cpu", "memory"):
             if name not in limits or requests.get(name, limits[name]) != limits[name]:
-                exact = False
-    if guaranteed and exact:
-        return "Guaranteed"
-    return "Burstable" if burstable else "BestEffort"
+                is_exact = False
+    if not has_any:
+        return "BestEffort"
+    return "Guaranteed" if is_exact else "Burstable"
 
 
 def _conditions(
