@@ -119,11 +119,6 @@ def tos_of(data: bytes) -> int:
     return ipv6.tos_of(data) if is_ipv6(data) else ipv4.tos_of(data)
 
 
-def with_tos(data: bytes, tos: int) -> bytes:
-    """Return the packet with another TOS byte or traffic class."""
-    return ipv6.with_tos(data, tos) if is_ipv6(data) else ipv4.with_tos(data, tos)
-
-
 def is_fragment(data: bytes) -> bool:
     """Return True for any fragment, including the first."""
     return bool(fields(data)[1] & FRAGMENT_MASK)

@@ -104,11 +104,6 @@ def ident_of(data: bytes) -> int:
     return data[4] << 8 | data[5]
 
 
-def ttl_of(data: bytes) -> int:
-    """Return the TTL."""
-    return data[8]
-
-
 def protocol(data: bytes) -> int:
     """Return the protocol number."""
     return data[9]
@@ -124,11 +119,6 @@ def destination(data: bytes) -> Addr:
     """Return the destination address."""
     ip: Addr = _ADDRESS.unpack_from(data, 16)[0]
     return ip
-
-
-def is_fragment(data: bytes) -> bool:
-    """Return True for any fragment, including the first."""
-    return bool(data[6] & 0x3F or data[7])
 
 
 def is_later_fragment(data: bytes) -> bool:

@@ -144,11 +144,6 @@ def decrement_ttl(data: bytes) -> bytes:
     return b"".join((data[:7], bytes((data[7] - 1,)), data[8:]))
 
 
-def with_tos(data: bytes, tos: int) -> bytes:
-    """Return the packet with another traffic class."""
-    return bytes((0x60 | tos >> 4, (tos & 15) << 4 | data[1] & 15)) + data[2:]
-
-
 def with_payload_length(header: bytes, length: int) -> bytes:
     """Return a header, and whatever follows it, with another payload length field."""
     return b"".join((header[:4], length.to_bytes(2, "big"), header[6:]))

@@ -141,10 +141,9 @@ def _parse(argv: list[str]) -> _Options:
 class _Session:
     """A connection, made when the first command needs it."""
 
-    def __init__(self, ctx: ShellContext, options: _Options, version: str) -> None:
+    def __init__(self, ctx: ShellContext, options: _Options) -> None:
         self._ctx = ctx
         self._options = options
-        self._version = version
         self._parser = ReplyParser()
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
         self._db = options.db
@@ -336,7 +335,7 @@ async def _run(ctx: ShellContext, options: _Options, version: str) -> int:
             "Warning: Using a password with '-a' or '-u' option on the command line interface may "
             "not be safe.\n"
         )
-    session = _Session(ctx, options, version)
+    session = _Session(ctx, options)
     try:
         if "--scan" in options.flags:
             return await _scan(session, options.pattern)

@@ -42,7 +42,6 @@ class BgpPlan:
     listen_port: int
     bind_to_node: bool
     ignored_interfaces: tuple[str, ...]
-    mesh_enabled: bool
     peers: tuple[Peer, ...]
     filters: Mapping[str, Mapping[str, Any]]
     blocks: tuple[Prefix, ...]
@@ -103,7 +102,6 @@ def make_plan(
         listen_port=state.port_of(own) or DEFAULT_PORT,
         bind_to_node=config.get("bindMode") == "NodeIP",
         ignored_interfaces=tuple(config.get("ignoredInterfaces") or ()),
-        mesh_enabled=state.mesh_enabled,
         peers=peers,
         filters={name: state.filters[name] for name in sorted(used)},
         blocks=state.blocks.get(node_name, ()),

@@ -147,10 +147,6 @@ class Routes:
         """How many peers are reached through each neighbour, by the routes for gossip."""
         return self._gossip.shares
 
-    def neighbours(self, name: int) -> frozenset[int]:
-        """The connections that a peer advertises, established or not."""
-        return self._gossip.neighbours(name)
-
     def broadcast(self, source: int) -> tuple[int, ...]:
         """For frames: who gets a broadcast of ``source`` from here."""
         return self._frames.broadcast(source)

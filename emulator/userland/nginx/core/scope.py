@@ -65,7 +65,7 @@ class Scope:
 class Location(Scope):
     """A location; ``kind`` is ``=``, ``^~``, ``~``, ``~*``, ``@`` or "" for a prefix."""
 
-    __slots__ = ("kind", "locations", "name", "regex", "where")
+    __slots__ = ("kind", "locations", "name", "regex")
 
     def __init__(
         self,
@@ -76,7 +76,6 @@ class Location(Scope):
         parent: Scope,
     ) -> None:
         super().__init__(directive.block or (), parent)
-        self.where = directive
         self.kind = kind
         self.name = name
         self.regex = regex

@@ -292,7 +292,6 @@ class _Session:
         self._sent_at: dict[int, float] = {}
         self._replied: set[int] = set()
         self._done = asyncio.Event()
-        self._failed = 0
 
     async def run(self) -> int:
         listeners = self._ctx.ns.icmp.redirect_listeners
