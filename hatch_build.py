@@ -145,7 +145,7 @@ def compile_in(folder: Path, optimization: int = 2, source: Path = SOURCE) -> li
     (folder / RECORD).write_text(record(folder / EMULATOR))
     for package in (EMULATOR, EMULATOR.parent):
         (folder / package / "__init__.py").touch()
-    options = (len(os.sched_getaffinity(0)), optimization, *sources(source))
+    options = (_cpus(), optimization, *sources(source))
     command = [sys.executable, "-c", SETUP, *map(str, options)]
     code = subprocess.run(command, cwd=folder, check=False).returncode
     if code == REJECTED:
@@ -153,6 +153,10 @@ def compile_in(folder: Path, optimization: int = 2, source: Path = SOURCE) -> li
     if code:
         _fail(f"the build of the C extensions failed with exit code {code}; see its output above")
     return [RECORD, *(path.relative_to(folder) for path in (folder / EMULATOR).rglob("*.so"))]
+
+
+def _cpus() -> int:
+    return len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 
 
 def _check_tools() -> None:

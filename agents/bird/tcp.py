@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
 import socket
 import struct
 from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.events import Dial
@@ -36,10 +36,7 @@ def reason_of(error: OSError | None) -> str:
         return ""
     if isinstance(error, TimeoutError):
         return "Connection timed out"
-    inner = getattr(error, "errno", None)
-    if inner is not None:
-        return os.strerror(inner)
-    return str(error)
+    return linux.reason(error) if linux.errno_of(error) else str(error)
 
 
 def set_md5(sock: socket.socket, peer: str, key: str) -> None:
@@ -74,13 +71,13 @@ async def dial_tcp(dial: Dial, to: tuple[str, int], local: str | None) -> socket
         if local is not None:
             sock.bind((local, 0))
         error = sock.connect_ex(to)
-        if error == errno.EINPROGRESS:
+        if error == linux.EINPROGRESS:
             # On loopback the handshake is already complete, which saves a turn of the loop.
             error = sock.connect_ex(to)
-        if error == errno.EALREADY:
+        if error == linux.EALREADY:
             await asyncio.get_running_loop().sock_connect(sock, to)
         elif error:
-            raise OSError(error, os.strerror(error))
+            raise linux.error(error)
     except BaseException:
         sock.close()
         raise

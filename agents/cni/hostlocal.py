@@ -9,7 +9,6 @@ plugins/ipam/host-local/backend/disk.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import itertools
 import os
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.ipam import Range, RangeSet, allocate, check_requested, parse_range_sets
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.descriptors import LOCK_EX, flock
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class HostLocal:
         except OSError as error:
             raise CniError(f"{self._dir}: {error.strerror}") from None
         try:
-            fcntl.flock(handle, fcntl.LOCK_EX)
+            flock(handle, LOCK_EX)
             yield
         finally:
             os.close(handle)

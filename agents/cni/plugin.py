@@ -8,7 +8,6 @@ directory.
 from __future__ import annotations
 
 import contextlib
-import errno
 import json
 import os
 from pathlib import Path
@@ -24,6 +23,7 @@ from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
 from podwire.agents.cni.result import AddressConf, CniResult
 from podwire.agents.cni.subnetenv import SUBNET_FILE, SubnetEnv, missing_file, parse_subnet_env
+from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.files.read_file import read_file
 from podwire.emulator.base.files.replace_file import replace_file
@@ -287,7 +287,7 @@ def _write_new(path: str, data: bytes) -> None:
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         if os.write(handle, data) < len(data):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            raise linux.error(linux.ENOSPC)
     except OSError:
         os.unlink(path)
         raise

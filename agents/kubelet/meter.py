@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import time
 from typing import TYPE_CHECKING, Any
 
+from aiohttp import web
+
 from podwire.agents.kubelet.core.stats import Program, Rates, summary
+from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -31,7 +33,7 @@ class Meter:
         self._rates = Rates()
         self._started_at = clock.time()
         self._cpu_before_s = time.process_time()
-        self._memory_before = _resident_bytes()
+        self._memory_before = resident_bytes()
 
     def note(self) -> None:
         """Remember the totals of now; rates are counted from them."""
@@ -45,7 +47,8 @@ class Meter:
     def totals(self) -> tuple[Program, list[tuple[dict[str, str], dict[str, Program]]]]:
         """Return the node's usage, and each pod's reference and the usage of its containers."""
         running = [*self._containers()]
-        resident = _resident_bytes()
+        if not (resident := resident_bytes()):
+            raise web.HTTPServiceUnavailable(text=UNMEASURED)
         grown = resident - self._memory_before - sum(c.files.memory() for c in running)
         share = max(0, grown) // max(1, len(running))
         pods = [
@@ -67,12 +70,3 @@ class Meter:
     def _node(self, memory: int) -> Program:
         used_s = time.process_time() - self._cpu_before_s
         return Program("", self._started_at, used_s, memory)
-
-
-def _resident_bytes() -> int:
-    """Memory of this process, also what it shares with others; 0 where that is not known."""
-    try:
-        with open("/proc/self/statm", "rb") as file:
-            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, ValueError):
-        return 0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.gateway.early_ports import EarlyPorts
@@ -14,6 +13,7 @@ from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
 from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
@@ -111,7 +111,11 @@ class Uplink:
         try:
             await self.transport.start()
         except OSError as error:
-            hint = "; is this node already running?" if error.errno == errno.EADDRINUSE else ""
+            hint = (
+                "; is this node already running?"
+                if linux.errno_of(error) == linux.EADDRINUSE
+                else ""
+            )
             raise UsageError(
                 f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
                 f"{config.host}: {error.strerror or error}{hint}"

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from dataclasses import dataclass
 from typing import Final
+
+from podwire.emulator.base import linux
 
 # Lines per second for one kind of event: about as many as one can read.  In a cluster of 100 nodes
 # each sees 99 others appear within a second or two, which would fill its log.
@@ -120,8 +121,8 @@ def level_of(error: BaseException, level: int = logging.WARNING) -> int:
 def reason_of(error: OSError) -> str:
     """Return the system's text for a connection error; asyncio's repeats the address."""
     is_asyncios = (error.strerror or "").startswith("Connect call failed")
-    if error.errno and (is_asyncios or isinstance(error, ConnectionError)):
-        return os.strerror(error.errno)
+    if linux.errno_of(error) and (is_asyncios or isinstance(error, ConnectionError)):
+        return linux.reason(error)
     return error.strerror or str(error) or type(error).__name__
 
 

@@ -7,9 +7,10 @@ steps is measured, including packet processing, which a kernel also charges to t
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Coroutine
 from contextvars import Context, ContextVar, copy_context
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.clock import thread_time
 
@@ -17,6 +18,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
 _T = TypeVar("_T")
+
+# For hosts where ``resident_bytes`` returns 0.  In a browser, CPU time is not measured either.
+UNMEASURED: Final = "resource usage is measured only when Podwire runs on Linux"
+
+
+def resident_bytes() -> int:
+    """Return the memory of this process, including what it shares; 0 where that is unknown."""
+    try:
+        with open("/proc/self/statm", "rb") as file:
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except (OSError, ValueError):
+        return 0
 
 
 class Usage:

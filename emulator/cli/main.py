@@ -18,6 +18,7 @@ from podwire.agents import networks
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
+from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli import overview
 
@@ -52,6 +53,20 @@ _MODULES: Final = {
 
 # Subcommands that run a command, which follows "--".
 _COMMANDS: Final = ("exec", "join", "run")
+
+# Subcommands that start a cluster's processes, or that work only with those.
+_REAL_TIME: Final = (
+    "up",
+    "start",
+    "demo",
+    "etcd",
+    "controlplane",
+    "node",
+    "machines",
+    "kind",
+    "join",
+    "run",
+)
 
 # Subcommands that import so much that ``GeneratedCode`` saves more time than it takes.
 _LARGE: Final = ("up", "start")
@@ -188,6 +203,8 @@ def parse(arguments: list[str]) -> tuple[Subcommand | None, argparse.Namespace]:
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
+    if chosen in _REAL_TIME:
+        require_real_time()
     args.command_line = arguments
     return subcommand, args
 

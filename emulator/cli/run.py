@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import add_name_option
-from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES, Keeper, Pod
+from podwire.emulator.cluster.client.program_keeper import Keeper
 from podwire.emulator.cluster.client.program_pods import (
+    CLIENT_VARIABLES,
     LABEL,
+    Pod,
     host_program_pod,
     program_pod,
     service_for,

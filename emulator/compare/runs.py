@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.compare.processes import run_with_processes
 from podwire.emulator.compare.results import Run, Setting
 from podwire.emulator.compare.scenario import Pace
@@ -84,6 +85,8 @@ def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
     Those with processes come last, one after the other, as they share the CPUs.
     """
     virtual = [job for job in jobs if job.setting.clock == VIRTUAL_TIME]
+    if len(virtual) < len(jobs):
+        require_real_time()
     if virtual:
         # The pool stops its processes when the caller exits, even on Ctrl-C.
         count = min(len(virtual), os.cpu_count() or 1)

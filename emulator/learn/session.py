@@ -9,6 +9,7 @@ import tempfile
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
@@ -31,7 +32,8 @@ class _Running(Processes):
 
 
 def check_vacant(cluster: str) -> None:
-    """Raise UsageError if a cluster of that name exists."""
+    """Raise UsageError if a cluster of that name exists, or if this host cannot run one."""
+    require_real_time()
     if own_entries(cluster_directory(cluster)):
         raise UsageError(
             f"cluster {cluster!r} exists and does not belong to a lesson; choose another name "

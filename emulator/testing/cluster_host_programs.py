@@ -6,9 +6,9 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.client.program_keeper import Pod
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
+    Pod,
     host_program_pod,
     program_pod,
     target_port,

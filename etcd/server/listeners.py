@@ -6,6 +6,7 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 
@@ -83,7 +84,7 @@ class Listeners:
         except OSError as error:
             where = address.path or f"{address.host}:{address.port}"
             # The error for a unix socket path that is too long has no errno.
-            why = os.strerror(error.errno) if error.errno else error
+            why = linux.reason(error) if linux.errno_of(error) else error
             raise UsageError(
                 f"etcd cannot listen on {where}: {why}; choose another address or stop the "
                 "program that uses it"

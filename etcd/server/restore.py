@@ -7,13 +7,13 @@ The file is a snapshot by ``etcdctl snapshot save``, or the database of a stoppe
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import hashlib
 import mmap
 import os
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.descriptors import LOCK_NB, LOCK_SH, flock
 from podwire.etcd.core import backup
 from podwire.etcd.core.encoding import bbolt
 from podwire.etcd.core.engine import Engine
@@ -79,7 +79,7 @@ def _mapped(path: str) -> Iterator[memoryview]:
         raise UsageError(f"{path}: {error.strerror}") from None
     try:
         # bbolt holds this lock while it has a database open.
-        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        flock(fd, LOCK_SH | LOCK_NB)
         # The mapping ends with its last memoryview.
         yield memoryview(mmap.mmap(fd, 0, access=mmap.ACCESS_READ))
     except BlockingIOError:

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import os
 import re
 from time import perf_counter
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, flock
 from podwire.emulator.base.files.replace_file import flush_to_disk
 from podwire.etcd.core import wal
 from podwire.etcd.core.counts import DURATION_BOUNDS_S, Histogram
@@ -102,7 +102,7 @@ class Storage:
             for path in (data_dir, self._wal_dir, self._snap_dir):
                 os.makedirs(path, mode=0o700, exist_ok=True)
             self._lock_fd = os.open(os.path.join(data_dir, "lock"), os.O_RDWR | os.O_CREAT, 0o600)
-            fcntl.flock(self._lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            flock(self._lock_fd, LOCK_EX | LOCK_NB)
         except BlockingIOError:
             os.close(self._lock_fd)
             raise UsageError(f"{data_dir} is in use by another etcd process") from None
@@ -307,7 +307,7 @@ class Storage:
             return
         started_s = perf_counter()
         try:
-            os.fdatasync(fd)
+            getattr(os, "fdatasync", os.fsync)(fd)
         except OSError as error:
             # Linux may drop the dirty pages after a failed fsync, so that a retry would succeed
             # without writing them ("fsyncgate").

@@ -12,6 +12,7 @@ import aiohttp
 
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.storage.selection import select
+from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
@@ -47,6 +48,8 @@ class Metrics:
         """GET of one object or of a list."""
         if call.request.method not in ("GET", "HEAD") or call.query.get("watch") in ("true", "1"):
             raise errors.method_not_allowed()
+        if not resident_bytes():
+            raise errors.unavailable(UNMEASURED)
         form = self._rest.form(call)
         is_pods = call.resource.namespaced
         source = POD if is_pods else NODE

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.ctl.core.completion import complete, help_text
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.aio.unix_streams import open_unix
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT, Command
@@ -47,10 +47,10 @@ def client_command(
             return 1
         try:
             if name not in sockets:
-                raise FileNotFoundError(2, os.strerror(2))
+                raise linux.error(linux.ENOENT)
             reader, writer = await open_unix(str(sockets[name]), limit=MAX_LINE)
         except OSError as error:
-            reason = os.strerror(error.errno) if error.errno else error
+            reason = linux.reason(error) if linux.errno_of(error) else error
             ctx.err(f"Unable to connect to server control socket ({name}): {reason}\n")
             return 1
         try:

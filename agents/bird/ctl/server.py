@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
-import os
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.events import ProtocolLogged, Traced
 from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import BACKLOG
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
@@ -243,7 +243,7 @@ class BirdControl:
         """The path of a file of the node; OSError for one outside of its root."""
         path = (self._root / name.lstrip("/")).resolve()
         if not path.is_relative_to(self._root.resolve()):
-            raise PermissionError(1, "Operation not permitted")
+            raise linux.error(linux.EPERM)
         return path
 
     def find_file(self, name: str) -> str:
@@ -252,7 +252,7 @@ class BirdControl:
             with self._inside(name).open("rb"):
                 return ""
         except OSError as error:
-            return error.strerror or os.strerror(error.errno or 0)
+            return error.strerror or linux.reason(error)
 
     def shut_down(self) -> None:
         """``down``: after the reply is written."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import platform
-import sys
 from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.core.events import NameTaken
@@ -46,7 +45,7 @@ class SerfTools:
         self._on_name_lost = on_name_lost
         self._vote: NameVote | None = None
         runtime = {
-            "os": sys.platform,
+            "os": "linux",
             "arch": platform.machine(),
             "version": f"python{platform.python_version()}",
             "max_procs": "1",

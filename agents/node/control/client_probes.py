@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import re
 import ssl
 from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.http_head import split_message
 from podwire.emulator.host.control.node_messages import Backends
 from podwire.emulator.kube.client.meta import pod_ips
@@ -144,7 +144,9 @@ async def request(
     except ConnectionRefusedError:
         return _failure("refused", "response: Connection refused")
     except OSError as error:
-        reason = os.strerror(error.errno) if error.errno else "the server closed the connection"
+        reason = (
+            linux.reason(error) if linux.errno_of(error) else "the server closed the connection"
+        )
         return _failure("tls-error" if context else "http-error", f"no HTTP response: {reason}")
     except ValueError:  # the line is too long
         line, is_reset = b"?", False

@@ -7,11 +7,10 @@ connection, the sequence number and a token of a ping, a token in a UDP payload.
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import format_ip, ip_version, join_host_port, parse_address
@@ -100,8 +99,8 @@ def _not_sent(error: OSError) -> ProbeResult:
 
 
 def _error_response(number: int) -> ProbeResult:
-    failure = "refused" if number == errno.ECONNREFUSED else ""
-    return ProbeResult(False, f"response: {os.strerror(number)}", answered=True, failure=failure)
+    failure = "refused" if number == linux.ECONNREFUSED else ""
+    return ProbeResult(False, f"response: {linux.strerror(number)}", answered=True, failure=failure)
 
 
 def plan(request: Mapping[str, Any], rng: random.Random, ping: PingSocket | None) -> Probe:

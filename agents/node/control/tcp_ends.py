@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import linux
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.real_connections import established, reset
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_loopback, parse_address
@@ -75,7 +75,7 @@ async def reset_ends(call: Call, kernel: Kernel) -> None:
         )
         key = (local, port, remote, remote_port)
         if (connection := ns.sockets.established().get(key)) is not None:
-            connection.abort(errno.ECONNRESET)
+            connection.abort(linux.ECONNRESET)
         elif isinstance(ns.delivery, HostLink):
             real.append(reset(ns.delivery, key))
     await asyncio.gather(*real)

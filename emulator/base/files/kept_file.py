@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
@@ -35,6 +35,6 @@ class KeptFile:
             replace_file(self.path, text.encode())
         except OSError as error:
             if not is_known:
-                why = os.strerror(error.errno or 0)
+                why = linux.reason(error)
                 self._log.error("cannot write %s: %s; retrying", self.path, why)
             self._retry = asyncio.get_running_loop().call_later(RETRY_S, self.write, text)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.real_time import has_real_time
 from podwire.emulator.cluster.client.machine_checks import clusters, real_programs
 
 if TYPE_CHECKING:
@@ -23,8 +24,9 @@ def run(args: argparse.Namespace) -> int:
     """Print all findings; 1 if clusters cannot run."""
     print("Clusters")
     is_well = _print(clusters())
-    print("\nReal programs in pods: podwire join, podwire run, real images")
-    _print(real_programs())
+    if has_real_time():
+        print("\nReal programs in pods: podwire join, podwire run, real images")
+        _print(real_programs())
     return 0 if is_well else 1
 
 

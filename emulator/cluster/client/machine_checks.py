@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.cpython import tuning
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import CONTROL_PLANE_FILES, FILES_PER_NODE
+from podwire.emulator.base.real_time import NEEDS_LINUX, has_real_time
 from podwire.emulator.cluster.client import packet_path
 from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
 from podwire.emulator.cluster.spec.plan import (
@@ -56,7 +57,11 @@ class Finding(NamedTuple):
 
 def clusters() -> Iterator[Finding]:
     """What ``podwire up`` needs."""
-    for check in (_python, _tuning, _packet_path, _open_files, _loopback, _ports, _home, _kubectl):
+    yield _python()
+    if not has_real_time():
+        yield Finding("real time", False, NEEDS_LINUX)
+        return
+    for check in (_tuning, _packet_path, _open_files, _loopback, _ports, _home, _kubectl):
         yield check()
 
 
@@ -152,9 +157,9 @@ def _host_link() -> Finding:
 
 def _python() -> Finding:
     wanted = ".".join(map(str, PYTHON))
-    is_there = sys.version_info >= PYTHON and sys.platform == "linux"
+    is_there = sys.version_info >= PYTHON
     found = f"{platform.python_version()} on {platform.system()} {platform.release()}"
-    more = "" if is_there else f"; Podwire needs {wanted} or newer, and Linux"
+    more = "" if is_there else f"; Podwire needs {wanted} or newer"
     return Finding("Python", is_there, found + more)
 
 

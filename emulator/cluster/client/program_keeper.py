@@ -15,11 +15,12 @@ import signal
 import socket
 import sys
 import time
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.pod_namespace import Connection, join_pod, joined_by
+from podwire.emulator.cluster.client.program_pods import Pod
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.host.linux import calls, freezer
 from podwire.emulator.host.linux.program import (
@@ -53,18 +54,6 @@ FAREWELL_S: Final = 1.0
 EXIT_KILLED: Final = 128 + signal.SIGKILL
 # Never restarted: not found, not executable, or terminated on purpose.
 FINAL: Final = (NOT_EXECUTABLE, NOT_FOUND, 128 + signal.SIGINT, 128 + signal.SIGTERM)
-# They select a cluster before the in-cluster configuration does.
-CLIENT_VARIABLES: Final = ("KUBECONFIG", "KUBERNETES_MASTER")
-
-
-class Pod(NamedTuple):
-    """The pod of a program.  If the keeper ``owns`` it, the node deletes it after the keeper."""
-
-    cluster: str
-    namespace: str
-    name: str
-    uid: str
-    owns: bool = False
 
 
 class _LostError(Exception):

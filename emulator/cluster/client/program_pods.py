@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
 
@@ -14,6 +14,18 @@ if TYPE_CHECKING:
 # The program of the pod is outside: its container has nothing to do but to be there.
 IMAGE: Final = "registry.k8s.io/pause:3.10"
 LABEL: Final = "app"
+# They select a cluster before the in-cluster configuration does.
+CLIENT_VARIABLES: Final = ("KUBECONFIG", "KUBERNETES_MASTER")
+
+
+class Pod(NamedTuple):
+    """The pod of a program.  If the keeper ``owns`` it, the node deletes it after the keeper."""
+
+    cluster: str
+    namespace: str
+    name: str
+    uid: str
+    owns: bool = False
 
 
 def program_pod(name: str, namespace: str, labels: Mapping[str, str], node: str) -> Object:

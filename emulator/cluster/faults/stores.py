@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.descriptors import LOCK_EX, flock
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, RUN
 from podwire.emulator.cluster.state.contents import CUTS
@@ -57,7 +57,7 @@ class FileStore(NamedTuple):
         """See ``FaultStore``."""
         lock = os.open(self.directory, os.O_RDONLY)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            flock(lock, LOCK_EX)
             _, old = self.read()
             new = change(old)
             # Equal faults can differ in their spelling.

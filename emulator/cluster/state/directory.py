@@ -7,13 +7,13 @@ exclusively by ``podwire up``, shared by components that are started one by one.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import shutil
 import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, LOCK_SH, flock
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, ROLES, RUN
 from podwire.emulator.cluster.state.contents import (
     CUTS,
@@ -55,7 +55,7 @@ def _locked(lock: int, mode: int, tries: int = LOCK_TRIES) -> bool:
     """
     for left in reversed(range(tries)):
         try:
-            fcntl.flock(lock, mode | fcntl.LOCK_NB)
+            flock(lock, mode | LOCK_NB)
         except BlockingIOError:
             if left:
                 time.sleep(LOCK_PAUSE_S)
@@ -103,7 +103,7 @@ class ClusterDirectory:
         if os.path.isdir(self.path / SWITCHES):
             stop = "stop its components in their terminals or containers,"
         self._take_lock(
-            fcntl.LOCK_EX,
+            LOCK_EX,
             f"cluster {self.name!r} is already running; {stop} or start another with --name",
         )
         self.name_holder()
@@ -132,7 +132,7 @@ class ClusterDirectory:
         except OSError:
             return
         try:
-            if not _locked(lock, fcntl.LOCK_EX, int(PROCESSES_END_S / LOCK_PAUSE_S)):
+            if not _locked(lock, LOCK_EX, int(PROCESSES_END_S / LOCK_PAUSE_S)):
                 raise UsageError(
                     f"cluster {self.name!r} has lost its supervisor, and its other processes have "
                     f"not exited; find them with 'fuser {self.path / PROCESSES}' and kill them"
@@ -143,7 +143,7 @@ class ClusterDirectory:
     def lock_for_processes(self) -> int:
         """A descriptor that shows, while any process holds it, that the cluster is still alive."""
         lock = os.open(self.path / PROCESSES, os.O_RDWR | os.O_CREAT, 0o600)
-        fcntl.flock(lock, fcntl.LOCK_SH)
+        flock(lock, LOCK_SH)
         return lock
 
     def make(self, names: Iterable[str] = ROLES) -> None:
@@ -193,7 +193,7 @@ class ClusterDirectory:
         """
         self._reject_other_files()
         self._take_lock(
-            fcntl.LOCK_SH,
+            LOCK_SH,
             f"cluster {self.name!r} is already running (started by 'podwire up'); give this one "
             "another name with --cluster",
         )
@@ -270,11 +270,11 @@ class ClusterDirectory:
 
     def is_running(self) -> bool:
         """True while any process of the cluster holds the lock."""
-        return self._is_locked(fcntl.LOCK_EX, tries=1)
+        return self._is_locked(LOCK_EX, tries=1)
 
     def is_held_by_up(self) -> bool:
         """True while ``podwire up`` holds the lock, also before it has started any process."""
-        return self._is_locked(fcntl.LOCK_SH, tries=LOCK_TRIES)
+        return self._is_locked(LOCK_SH, tries=LOCK_TRIES)
 
     def _is_locked(self, mode: int, tries: int) -> bool:
         """True if another process has a lock that conflicts with ``mode``."""
@@ -369,7 +369,7 @@ class ClusterDirectory:
             self._claim = None
         if self._lock is None:
             return
-        if _locked(self._lock, fcntl.LOCK_EX, tries=1):
+        if _locked(self._lock, LOCK_EX, tries=1):
             self._remove_sockets()
             run = self.path / RUN
             if self._holds_name() and run.is_symlink():
@@ -386,7 +386,7 @@ class ClusterDirectory:
         if not (os.path.lexists(self.path) or self._lock_path.exists()):
             return
         try:
-            self._take_lock(fcntl.LOCK_EX, "")
+            self._take_lock(LOCK_EX, "")
         except UsageError as error:
             if str(error):
                 raise

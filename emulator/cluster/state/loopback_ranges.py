@@ -8,13 +8,13 @@ are started separately share their cluster's claim.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import socket
 import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, LOCK_SH, flock
 from podwire.emulator.cluster.spec.plan import (
     FIRST_RANGE,
     LAST_RANGE,
@@ -80,7 +80,7 @@ def share_range(loopback_range: int, directory: Path) -> socket.socket:
     claiming = _open(directory / CLAIMING)
     claimed = _open(directory / CLAIMED)
     try:
-        fcntl.flock(claiming, fcntl.LOCK_EX)
+        flock(claiming, LOCK_EX)
         first = _is_alone(claimed)
         claim = _bind(loopback_range, shared=not first)
         if claim is None:
@@ -94,7 +94,7 @@ def share_range(loopback_range: int, directory: Path) -> socket.socket:
         # Other components can bind the address from now on.  The shared lock shows that the range
         # is claimed; this process holds it until it exits.
         claim.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        fcntl.flock(claimed, fcntl.LOCK_SH)
+        flock(claimed, LOCK_SH)
     except BaseException:
         os.close(claimed)
         raise
@@ -127,7 +127,7 @@ def _open(path: Path) -> int:
 def _is_alone(lock: int) -> bool:
     """Take the lock exclusively; returns False if other processes share it."""
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        flock(lock, LOCK_EX | LOCK_NB)
     except BlockingIOError:
         return False
     return True

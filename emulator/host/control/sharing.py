@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import math
 import time
 from typing import TYPE_CHECKING, Any, Final, TypedDict, cast
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.control_methods import SharingMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
@@ -61,7 +61,7 @@ class SharingClient(TypedClient):
         except UsageError:
             return math.inf
         except TimeoutError:
-            raise TimeoutError(errno.ETIMEDOUT, f"no response{self.outcome}") from None
+            raise linux.error(linux.ETIMEDOUT, f"no response{self.outcome}") from None
         return float(clock) + CHANGE_TIMEOUT_S - (time.monotonic() - started_at)
 
     async def forward(self, method: str, params: Mapping[str, Any]) -> object:

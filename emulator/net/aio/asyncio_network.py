@@ -7,6 +7,8 @@ import socket
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.emulator.base import linux
+
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Awaitable, Callable, Iterable
@@ -119,7 +121,7 @@ class AsyncioNetwork(ABC):
 def of_family(addresses: Iterable[str], family: int) -> list[str]:
     """Return the literal addresses of ``socket.AF_INET`` or ``AF_INET6``, or all for 0."""
     if family not in (0, socket.AF_INET, socket.AF_INET6):
-        raise socket.gaierror(socket.EAI_FAMILY, "ai_family not supported")
+        raise socket.gaierror(linux.EAI_FAMILY, "ai_family not supported")
     is_ipv6 = family == socket.AF_INET6
     return [each for each in addresses if not family or (":" in each) == is_ipv6]
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import socket
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class HostNetwork(AsyncioNetwork):
                 factory, host, port, family=socket.AddressFamily(family), backlog=backlog
             )
         except OverflowError:
-            raise OSError(errno.EINVAL, f"invalid port {port}") from None
+            raise linux.error(linux.EINVAL, f"invalid port {port}") from None
         server.address = server.sockets[0].getsockname()[:2]
         return server
 

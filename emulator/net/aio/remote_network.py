@@ -13,6 +13,7 @@ import socket
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.control_frames import request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError
@@ -106,7 +107,7 @@ class _Link(asyncio.Protocol):
         self._is_lost = True
         _SERVER_LINKS.pop(self._descriptor, None)
         if not self.response.done():
-            self.response.set_exception(ConnectionResetError(104, "the pod terminated"))
+            self.response.set_exception(linux.error(linux.ECONNRESET, "the pod terminated"))
         self._deliver()
 
     def pause_writing(self) -> None:
@@ -187,7 +188,7 @@ class RemoteTransport(_Socket, asyncio.Transport):
             if not self._protocol.eof_received():  # type: ignore[attr-defined]
                 self.close()
         elif received.kind is Kind.RESET:
-            self._force_close(OSError(*received.value()))
+            self._force_close(linux.error(*received.value()))
 
     def link_lost(self) -> None:
         """See ``_Link``."""
@@ -195,7 +196,7 @@ class RemoteTransport(_Socket, asyncio.Transport):
             self._is_lost = True
             error = self._error
             if error is None and not self._is_closing:
-                error = ConnectionResetError(104, "Connection reset by peer")
+                error = linux.error(linux.ECONNRESET)
             self._is_closing = True
             self._protocol.connection_lost(error)
 
@@ -306,7 +307,7 @@ class RemoteDatagramTransport(_Socket, asyncio.DatagramTransport):
             *address, data = received.value()
             self._protocol.datagram_received(data, tuple(address))
         elif received.kind is Kind.RESET:
-            self._protocol.error_received(OSError(*received.value()))
+            self._protocol.error_received(linux.error(*received.value()))
 
     def link_lost(self) -> None:
         """See ``_Link``."""
@@ -423,8 +424,8 @@ class RemoteNetwork(AsyncioNetwork):
         try:
             transport, link = await self.loop.create_unix_connection(_Link, path)
         except (FileNotFoundError, ConnectionError) as error:
-            raise ConnectionResetError(
-                104, f"the node of pod {self._pod} is not running"
+            raise linux.error(
+                linux.ECONNRESET, f"the node of pod {self._pod} is not running"
             ) from error
         try:
             transport.write(request_frame(NodeUpgrade.USE_SOCKET, {"pod": self._pod, **request}))
@@ -432,7 +433,7 @@ class RemoteNetwork(AsyncioNetwork):
             if "gai" in response:
                 raise socket.gaierror(response["gai"], response["text"])
             if response.get("errno"):
-                raise OSError(response["errno"], response["text"])
+                raise linux.error(response["errno"], response["text"])
             if "errno" in response:
                 raise PodwireError(response["text"])
         except BaseException:

@@ -25,6 +25,7 @@ import itertools
 import socket
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PeerError, PodwireError
 from podwire.emulator.net.aio.socket_frames import (
     END,
@@ -92,9 +93,9 @@ class SocketServer:
                 case _:
                     raise PeerError(f"invalid socket request: {request!r:.200}")
         except socket.gaierror as error:
-            _respond(writer, gai=error.errno, text=error.strerror or "")
+            _respond(writer, gai=linux.errno_of(error), text=error.strerror or "")
         except OSError as error:
-            _respond(writer, errno=error.errno or 0, text=error.strerror or str(error))
+            _respond(writer, errno=linux.errno_of(error), text=error.strerror or str(error))
         except PodwireError as error:
             _respond(writer, errno=0, text=str(error))
 
@@ -118,7 +119,7 @@ class SocketServer:
     ) -> None:
         connection = self._accepted.pop(number, None)
         if connection is None:
-            raise ConnectionAbortedError(103, "Software caused connection abort")
+            raise linux.error(linux.ECONNABORTED)
         await _join(reader, writer, *connection)
 
     async def _listen(
@@ -242,7 +243,7 @@ async def _carry_back(pod_reader: asyncio.StreamReader, writer: asyncio.StreamWr
                 await writer.drain()
             writer.write(END)
         except OSError as error:
-            writer.write(frame(Kind.RESET, [error.errno or 0, error.strerror or str(error)]))
+            writer.write(frame(Kind.RESET, [linux.errno_of(error), error.strerror or str(error)]))
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -257,7 +258,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
     def error_received(self, exc: Exception) -> None:
         if isinstance(exc, OSError):
-            self._writer.write(frame(Kind.RESET, [exc.errno or 0, exc.strerror or str(exc)]))
+            self._writer.write(frame(Kind.RESET, [linux.errno_of(exc), exc.strerror or str(exc)]))
 
 
 async def _datagrams(

@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import copy
-import errno
 import socket
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.net.addr import V6, address_or_none, format_ip
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, of_family, start_tls
@@ -25,7 +25,6 @@ from podwire.emulator.net.aio.stack_transport import (
     StackDatagramTransport,
     StackTransport,
     address_of,
-    error_of,
     scoped_endpoint_of,
     scoped_ip_of,
 )
@@ -47,7 +46,6 @@ if TYPE_CHECKING:
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
-EAI_ADDRFAMILY: Final = -9  # Linux's number; the socket module lacks it on some systems
 PING_PAYLOAD: Final = bytes(range(8, 64))  # 56 bytes, as ping(8) fills them
 
 
@@ -71,8 +69,8 @@ class PingResult(NamedTuple):
 
 
 def _connect_error(connection: TcpConnection) -> OSError:
-    number = connection.error or errno.ECONNABORTED
-    return error_of(number, f"Connect call failed {address_of(connection.remote)}")
+    number = connection.error or linux.ECONNABORTED
+    return linux.error(number, f"Connect call failed {address_of(connection.remote)}")
 
 
 class StackPing:
@@ -175,7 +173,9 @@ class StackNetwork(AsyncioNetwork):
         text, percent, zone = host.partition("%") if ":" in host else (host, "", "")
         if (ip := address_or_none(text)) is not None:
             if family not in (0, socket.AF_INET6 if ":" in text else socket.AF_INET):
-                raise socket.gaierror(EAI_ADDRFAMILY, "Address family for hostname not supported")
+                raise socket.gaierror(
+                    linux.EAI_ADDRFAMILY, "Address family for hostname not supported"
+                )
             if not percent or self._table.device_of_zone(zone):
                 return [f"{format_ip(ip)}{percent}{zone}"]
         else:
@@ -184,7 +184,7 @@ class StackNetwork(AsyncioNetwork):
                 found = of_family(await self.resolver(host), family)
             if found:
                 return self.sort_addresses(found, getattr(self.resolver, "libc", "go"))
-        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        raise socket.gaierror(linux.EAI_NONAME, "Name or service not known")
 
     def addresses(self) -> tuple[str, ...]:
         """Return the addresses by device, loopback first; ::1 only if the namespace has IPv6."""
@@ -352,7 +352,9 @@ class StackNetwork(AsyncioNetwork):
                 for listener in listeners:
                     listener.close()
                 text = f"error while attempting to bind on address {address_of(local)}: "
-                raise OSError(error.errno, text + str(error.strerror).lower()) from None
+                raise linux.error(
+                    linux.errno_of(error), text + str(error.strerror).lower()
+                ) from None
             port = listeners[0].local.port
         return StackServer(self._pumps, listeners, factory)
 

@@ -21,6 +21,7 @@ from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLErr
 from aiohttp.connector import BaseConnector
 from aiohttp.helpers import ceil_timeout
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import join_host_port
@@ -126,7 +127,7 @@ class StackConnector(BaseConnector):
         except socket.gaierror as error:
             raise ClientConnectorDNSError(req.connection_key, error) from error
         except OSError as error:
-            if error.errno is None and isinstance(error, TimeoutError):
+            if not linux.errno_of(error) and isinstance(error, TimeoutError):
                 raise
             raise ClientConnectorError(req.connection_key, error) from error
         if req.is_ssl() and isinstance(own := transport.get_extra_info("socket"), TransportSocket):

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import errno
 import functools
 import itertools
 import operator
-import os
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import (
@@ -47,11 +46,6 @@ _NO_PROTOCOL: Final = asyncio.Protocol()
 _USAGE: Final = operator.attrgetter("usage")
 
 
-def error_of(number: int, text: str = "") -> OSError:
-    """The OSError of an errno with the text a stock transport gives."""
-    return OSError(number, text or os.strerror(number))
-
-
 def address_of(endpoint: Endpoint, version: int = 4, scope_id: int = 0) -> tuple[Any, ...]:
     """Return ``(host, port)``, or for an IPv6 socket ``(host, port, flowinfo, scope_id)``."""
     ip, port = endpoint
@@ -73,7 +67,7 @@ def scoped_ip_of(host: str, sockets: SocketTable) -> tuple[int, str]:
     zone = host.partition("%")[2]
     ip, device = ip_of(host), sockets.device_of_zone(zone) if zone else ""
     if zone and not device:
-        raise error_of(errno.ENODEV)
+        raise linux.error(linux.ENODEV)
     return ip, device
 
 
@@ -90,11 +84,11 @@ def scoped_endpoint_of(address: tuple[Any, ...], sockets: SocketTable) -> tuple[
 def endpoint_of(address: tuple[Any, ...]) -> Endpoint:
     """The endpoint of a literal ``(host, port, …)``; OSError EINVAL if it is none."""
     if not 0 <= address[1] <= MAX_PORT:
-        raise OSError(errno.EINVAL, f"port must be 0-{MAX_PORT}")
+        raise linux.error(linux.EINVAL, f"port must be 0-{MAX_PORT}")
     try:
         return Endpoint(ip_of(address[0]), address[1])
     except UsageError as error:
-        raise OSError(errno.EINVAL, str(error)) from None
+        raise linux.error(linux.EINVAL, str(error)) from None
 
 
 class Pumps:
@@ -244,7 +238,7 @@ class StackTransport(asyncio.Transport):
                 self.close()
         if connection.state is CLOSED and connection.error and not self._closing:
             # An orderly end is reported by eof above, and by connection_lost once we close too.
-            self._finish(error_of(connection.error))
+            self._finish(linux.error(connection.error))
         elif self._writing_paused and self.get_write_buffer_size() <= self._low:
             self._writing_paused = False
             connection.wants_write_space = False
@@ -417,7 +411,7 @@ class StackDatagramTransport(asyncio.DatagramTransport):
             return
         error = self._socket.take_error()
         if error:
-            self._protocol.error_received(error_of(error))
+            self._protocol.error_received(linux.error(error))
         for _ in range(MAX_DATAGRAMS_PER_TURN):
             datagram = None if self.is_closing() else self._socket.receive()
             if datagram is None:

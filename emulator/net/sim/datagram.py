@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
 from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from podwire.emulator.net.sim.fabric import Fabric
@@ -49,7 +49,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
             raise ValueError("sendto needs an address on a socket that is not connected")
         payload = bytes(data)
         if len(payload) > MAX_DATAGRAM_BYTES:
-            error = OSError(errno.EMSGSIZE, os.strerror(errno.EMSGSIZE))
+            error = linux.error(linux.EMSGSIZE)
             self._fabric.loop.call_soon(self._protocol.error_received, error)
             return
         destination = (self._fabric.resolve(target[0]), int(target[1]))
@@ -74,7 +74,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         """Return a port unreachable; only connected sockets get it, as on Linux."""
         if self._peer is None:
             return
-        refused = ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        refused = linux.error(linux.ECONNREFUSED)
 
         def report(_: SimHost) -> None:
             if not self._closing:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import itertools
-import os
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import Impairment, LinkFault, impairments, machine, machines
 from podwire.emulator.net.sim.datagram import SimDatagramTransport
@@ -221,7 +220,7 @@ class Fabric:
             # The test's own code runs on a dedicated machine.
             host = self._hosts.get("observer") or self.host("observer", "192.0.2.1")
         if not host.is_up:
-            raise OSError(errno.ENETDOWN, os.strerror(errno.ENETDOWN))
+            raise linux.error(linux.ENETDOWN)
         return host
 
     def _ephemeral(self, address: str, used: dict[tuple[str, int], Any]) -> int:
@@ -233,7 +232,7 @@ class Fabric:
             )
             if (address, port) not in used:
                 return port
-        raise OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
+        raise linux.error(linux.EADDRNOTAVAIL)
 
     # Streams
 
@@ -245,7 +244,7 @@ class Fabric:
         there = self._by_address.get(address)
         if there is None:
             await asyncio.sleep(ARP_FAILS_AFTER_S)
-            raise OSError(errno.EHOSTUNREACH, f"Connect call failed ('{address}', {port})")
+            raise linux.error(linux.EHOSTUNREACH, f"Connect call failed ('{address}', {port})")
         for wait_s in SYN_WAITS_S:
             if self.is_reachable(here, there):
                 latency_s = self.latency_s(here, there)
@@ -253,7 +252,7 @@ class Fabric:
                 if self.is_reachable(here, there):
                     return await self._handshake(factory, here, there, local, address, port)
             await asyncio.sleep(wait_s)
-        raise TimeoutError(errno.ETIMEDOUT, f"Connect call failed ('{address}', {port})")
+        raise linux.error(linux.ETIMEDOUT, f"Connect call failed ('{address}', {port})")
 
     async def _handshake(
         self,
@@ -270,9 +269,7 @@ class Fabric:
         back_s = self.latency_s(there, here)
         if server is None:
             await asyncio.sleep(back_s)
-            raise ConnectionRefusedError(
-                errno.ECONNREFUSED, f"Connect call failed ('{address}', {port})"
-            )
+            raise linux.error(linux.ECONNREFUSED, f"Connect call failed ('{address}', {port})")
         source = (local or here.address, self._ephemeral(here.address, {}))
         protocol = factory()
         client, accepted = connect_pair(self, here, source, server, (address, port))
@@ -296,14 +293,14 @@ class Fabric:
                 continue
             address = self.resolve(name)
             if address not in here.addresses:
-                raise OSError(errno.EADDRNOTAVAIL, f"{here.name} has no address {address}")
+                raise linux.error(linux.EADDRNOTAVAIL, f"{here.name} has no address {address}")
             addresses.append(address)
         if not port:
             port = self._ephemeral(here.address, self._servers)
         server = SimServer(self, here, tuple((address, port) for address in addresses))
         for key in server.addresses:
             if key in self._servers:
-                raise OSError(errno.EADDRINUSE, f"address already in use: {key[0]}:{key[1]}")
+                raise linux.error(linux.EADDRINUSE, f"address already in use: {key[0]}:{key[1]}")
         for key in server.addresses:
             self._servers[key] = server
         return server
@@ -328,12 +325,12 @@ class Fabric:
         wildcard = name in _ANY
         address = here.address if wildcard else self.resolve(name)
         if address not in here.addresses:
-            raise OSError(errno.EADDRNOTAVAIL, f"{here.name} has no address {address}")
+            raise linux.error(linux.EADDRNOTAVAIL, f"{here.name} has no address {address}")
         if not port:
             port = self._ephemeral(address, self._datagram)
         keys = tuple((a, port) for a in (here.addresses if wildcard else (address,)))
         if any(key in self._datagram for key in keys):
-            raise OSError(errno.EADDRINUSE, f"address already in use: {address}:{port}")
+            raise linux.error(linux.EADDRINUSE, f"address already in use: {address}:{port}")
         peer = (self.resolve(remote[0]), int(remote[1])) if remote is not None else None
         transport = SimDatagramTransport(self, here, keys, peer)
         for key in keys:

@@ -14,14 +14,13 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import errno
 import inspect
 import math
-import os
 import selectors
 import ssl
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.aio.asyncio_network import start_tls
 from podwire.emulator.net.sim.host import current_host
@@ -241,7 +240,7 @@ class SimLoop(asyncio.SelectorEventLoop):
         if address is None and current_host.get() is None:
             raise NotSimulatedError("a unix socket is not available in virtual time")
         if address is None:
-            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+            raise linux.error(linux.ENOENT)
         return await self.network.connect(protocol_factory, *address)
 
     async def create_unix_server(

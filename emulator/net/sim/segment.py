@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 from functools import partial
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, PeerTable
 
@@ -71,7 +71,7 @@ class SimTransport(PeerTable):
     def bind(self) -> None:
         """``start``, for synchronous callers."""
         if self._segment.bound.setdefault(self._address, self) is not self:
-            raise OSError(errno.EADDRINUSE, "Address already in use")
+            raise linux.error(linux.EADDRINUSE)
         self._driver.start()
 
     def unbind(self) -> None:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import errno
-import os
 from collections import deque
 from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from podwire.emulator.net.sim.fabric import Fabric
@@ -192,7 +192,7 @@ class SimStreamTransport(asyncio.Transport):
             if peer._closed or peer._vanished:
                 if payload or peer._vanished:
                     self._outgoing.clear()
-                    self._lose(ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
+                    self._lose(linux.error(linux.ECONNRESET))
                     return
                 continue
             peer._receive(payload)
@@ -219,7 +219,7 @@ class SimStreamTransport(asyncio.Transport):
             self._held_since = now
         if now - self._held_since >= RETRANSMIT_FOR_S:
             self._outgoing.clear()
-            self._lose(TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
+            self._lose(linux.error(linux.ETIMEDOUT))
         else:
             self._arm(now + PROBE_S)
 
@@ -249,7 +249,7 @@ class SimStreamTransport(asyncio.Transport):
         self._outgoing.clear()
         self._vanished = True
         if not self._closed:
-            self._end(ConnectionAbortedError(errno.ECONNABORTED, "the host went down"))
+            self._end(linux.error(linux.ECONNABORTED, "the host went down"))
 
     def _reset_peer(self) -> None:
         peer, fabric = self._peer, self._fabric
@@ -257,7 +257,7 @@ class SimStreamTransport(asyncio.Transport):
         def arrive(_: SimHost) -> None:
             if not peer._closed:
                 peer._outgoing.clear()
-                peer._lose(ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
+                peer._lose(linux.error(linux.ECONNRESET))
 
         fabric.send(self.host, peer.host.address, 0, "rst", arrive)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import socket
 import struct
 from typing import Final
@@ -15,6 +14,8 @@ _IFREQ: Final = "16s24x"
 
 def real_mtu(host: str) -> int | None:
     """Return the MTU of the device with this address, None if there is none."""
+    import fcntl
+
     address = socket.inet_aton(host)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for _, name in socket.if_nameindex():

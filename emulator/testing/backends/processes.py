@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.shutdown import begin_to_stop, stop
 from podwire.emulator.cluster.client.status import fetch_status
@@ -48,6 +49,7 @@ class Processes(Machines):
 
     def __init__(self, name: str, options: Sequence[str], *, disposable: bool = True) -> None:
         """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync."""
+        require_real_time()
         self._name = name
         fresh = ("--fresh",) if disposable else ()
         self._options = ("--name", name, "--detach", *fresh, "--only-new", *options)

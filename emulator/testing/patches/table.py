@@ -50,6 +50,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "socket.socket: send sendall sendmsg sendfile": _SOCKET_IO,
         "select: select poll": f"{_WAITS}, and {_PAUSES}",
         "select.epoll: poll": f"{_WAITS}, and {_PAUSES}",
+        "select.kqueue: control": f"{_WAITS}, and {_PAUSES}",
         "ssl.SSLSocket: read do_handshake unwrap": _WAITS,
         "ssl.SSLSocket: send write": _SOCKET_IO,
         "asyncio.BaseEventLoop: getaddrinfo getnameinfo": _LOOKUPS,
@@ -150,6 +151,8 @@ ADDED_IN: Final = {
     "kubernetes.client.Configuration: get_default": 37,
     "kubernetes_asyncio.client.Configuration: get_default": 37,
 }
+# Linux has the first, and macOS the second.
+HOST_SPECIFIC: Final = ("select.epoll: poll", "select.kqueue: control")
 
 
 def split(key: str) -> list[str]:

@@ -123,4 +123,5 @@ def _show_progress(config: pytest.Config, text: str) -> None:
 
 def _worker_count(config: pytest.Config) -> int:
     sharing = int(getattr(config, "workerinput", {}).get("workercount", 1))
-    return max(1, min(MAX_WORKERS, len(os.sched_getaffinity(0)) // sharing))
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    return max(1, min(MAX_WORKERS, (cpus or 1) // sharing))

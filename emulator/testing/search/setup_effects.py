@@ -7,13 +7,14 @@ which each run may need to change again.
 
 from __future__ import annotations
 
-import contextlib
 import os
 import random
 import sys
 import tempfile
 import traceback
 from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.files.descriptors import open_paths
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.simulation.simulation import Simulation
@@ -66,8 +67,5 @@ class SetupEffects:
 
 def _descriptors() -> set[str]:
     """Return what this process has open, except the files that each fork opens again."""
-    own, found = os.path.realpath(tempfile.gettempdir()), set[str]()
-    for number in os.listdir("/proc/self/fd"):
-        with contextlib.suppress(OSError):  # that of the listing itself
-            found.add(os.readlink(f"/proc/self/fd/{number}"))
-    return {each for each in found if not each.startswith(f"{own}/")}
+    own = os.path.realpath(tempfile.gettempdir())
+    return {each for each in open_paths().values() if not each.startswith(f"{own}/")}

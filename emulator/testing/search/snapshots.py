@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import shutil
 import stat
 from pathlib import Path
 from typing import NamedTuple
+
+from podwire.emulator.base.files.descriptors import open_paths
 
 
 class _Saved(NamedTuple):
@@ -37,10 +38,11 @@ class DirectorySnapshot:
 
     def release(self) -> None:
         """Give up this process's open files in the directory: forks share offsets and locks."""
+        import fcntl
+
         with open(os.devnull) as null:
-            for number in map(int, os.listdir("/proc/self/fd")):
+            for number, path in open_paths().items():
                 with contextlib.suppress(OSError):
-                    path = os.readlink(f"/proc/self/fd/{number}")
                     if path in self._saved:
                         flags = fcntl.fcntl(number, fcntl.F_GETFL)
                         self._open[number] = (path, flags, os.lseek(number, 0, os.SEEK_CUR))

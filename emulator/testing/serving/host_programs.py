@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.installation import IMPORT_ROOT
-from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES
-from podwire.emulator.cluster.client.program_pods import service_for
+from podwire.emulator.cluster.client.program_pods import CLIENT_VARIABLES, service_for
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.watches import until
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from asyncio.subprocess import Process
     from collections.abc import AsyncGenerator, Mapping, Sequence
 
-    from podwire.emulator.cluster.client.program_keeper import Pod
+    from podwire.emulator.cluster.client.program_pods import Pod
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
@@ -36,7 +35,7 @@ KEEPER: Final = (
     sys.executable,
     "-c",
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
-    "from podwire.emulator.cluster.client.program_keeper import main; sys.exit(main())",
+    "from podwire.emulator.cluster.client.program_pods import main; sys.exit(main())",
     IMPORT_ROOT,
 )
 

@@ -11,14 +11,13 @@ import tempfile
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.files.descriptors import DESCRIPTORS
 from podwire.emulator.testing.instances.instance import CURRENT, State, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
-
-DESCRIPTORS: Final = "/proc/self/fd"
 
 
 def _on_host(instance: Instance, path: Any) -> Any:
@@ -37,6 +36,7 @@ def _on_host(instance: Instance, path: Any) -> Any:
         file = instance.account_files[name] = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
         instance.sockets[file] = file.close
         file.write(instance.account[name].encode())
+    instance.account_files[name].seek(0)  # on macOS, the new descriptor shares this position
     return f"{DESCRIPTORS}/{instance.account_files[name].fileno()}"
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import join_host_port, unmapped_host
 from podwire.emulator.userland.dns.core.codec import Codec, Lasting
 from podwire.emulator.userland.dns.core.message import (
@@ -65,10 +65,10 @@ class DnsListener:
             try:
                 await self._bind(port)
             except OSError as error:
-                reason = os.strerror(error.errno or 0).lower()
+                reason = linux.reason(error).lower()
                 host = port.address if port.suffix else ""
                 text = f"listen tcp {join_host_port(host, port.number)}: bind: {reason}"
-                raise OSError(error.errno, text) from None
+                raise linux.error(linux.errno_of(error), text) from None
 
     async def _bind(self, port: Port) -> None:
         sockets = self._sockets[port.key] = []

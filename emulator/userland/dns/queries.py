@@ -9,6 +9,7 @@ import dns.reversename
 from dns.rcode import NOERROR, NXDOMAIN
 from dns.rdatatype import PTR
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.dns.core.lookup import NO_CLIENT, LookupFailedError, Round, addresses
 from podwire.emulator.userland.dns.core.message import Request, encode_query, parse_reply
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
@@ -91,4 +92,4 @@ async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: ra
             return reply.answer[-1].data.to_text().rstrip(".")
         if reply is not None and reply.rcode in (NOERROR, NXDOMAIN):
             break
-    raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+    raise socket.gaierror(linux.EAI_NONAME, "Name or service not known")

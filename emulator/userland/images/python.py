@@ -19,6 +19,7 @@ from http.server import SimpleHTTPRequestHandler
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import quote, unquote, urlsplit, urlunsplit
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, version_of
@@ -216,7 +217,7 @@ async def _serve(ctx: ContainerContext, options: _Options, version: str) -> int:
             converse, options.host, options.port, limit=MAX_LINE_BYTES
         )
     except OSError as error:
-        ctx.print_error(f"OSError: [Errno {error.errno}] {error.strerror or error}")
+        ctx.print_error(f"OSError: [Errno {linux.errno_of(error)}] {error.strerror or error}")
         return 1
     url = f"http://{join_host_port(options.host, options.port)}/"
     place = f"{options.host} port {options.port} ({url})"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import posixpath
 from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.net.aio.stack_http import ClientClosedError, while_connected
@@ -326,8 +326,8 @@ class ConfiguredSite:
             raise _UpstreamError(502, "invalid_header", text, sent=True) from None
         except OSError as error:
             call = "connect()" if doing[0] == "c" else "recv()"
-            reason = os.strerror(error.errno or 0)
-            text = f"{call} failed ({error.errno}: {reason}) while {doing}"
+            reason = linux.reason(error)
+            text = f"{call} failed ({linux.errno_of(error)}: {reason}) while {doing}"
             raise _UpstreamError(502, "error", text, sent=doing[0] == "r") from None
         if head.status == 101:
             text = f"an upgraded connection is not emulated while {doing}"

@@ -5,11 +5,10 @@ Most pods use the image's defaults, so the code for other configurations is impo
 
 from __future__ import annotations
 
-import errno
-import os
 import weakref
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.nginx.connections import ClientConnections
 from podwire.emulator.userland.nginx.default_site import DefaultSite
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, DEFAULT_SERVER, with_ipv6
@@ -122,8 +121,8 @@ class Master:
         try:
             await self._service.listen(addresses, tls, ipv6_only)
         except OSError as error:
-            reason = os.strerror(error.errno or 0)
-            what = f"bind() to {error.filename} failed ({error.errno}: {reason})"
+            reason = linux.reason(error)
+            what = f"bind() to {error.filename} failed ({linux.errno_of(error)}: {reason})"
             self._emergency(what)
             return False
         self._site = site
@@ -190,7 +189,7 @@ def _startup_error(files: Files) -> str:
         call = 'open() "/run/nginx.pid"'
     else:
         return ""
-    return f"{call} failed ({errno.EROFS}: {os.strerror(errno.EROFS)})"
+    return f"{call} failed ({linux.EROFS}: {linux.strerror(linux.EROFS)})"
 
 
 def _is_default(files: Files) -> bool:

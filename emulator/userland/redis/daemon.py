@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import posixpath
 import socket
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PeerError
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.redis.core.config import (
@@ -168,7 +168,7 @@ class _Daemon:
                     f"{name}:{server.port}: bind: {os_error_text(error)}",
                     WARNING,
                 )
-                if name == word or error.errno != errno.EADDRNOTAVAIL:
+                if name == word or linux.errno_of(error) != linux.EADDRNOTAVAIL:
                     for listener in listeners:
                         listener.close()
                     return []

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import posixpath
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.userland.program_io import ByteSink
 from podwire.emulator.userland.program_io import Files as ProgramFiles
@@ -290,6 +290,6 @@ def parse_seconds(text: str) -> float | None:
 
 def os_error_text(error: OSError) -> str:
     """The text of the error's errno, such as ``No such file or directory``."""
-    if error.errno is not None and error.errno > 0 and error.strerror != "not emulated":
-        return os.strerror(error.errno)
+    if linux.errno_of(error) > 0 and error.strerror != "not emulated":
+        return linux.reason(error)
     return error.strerror or type(error).__name__

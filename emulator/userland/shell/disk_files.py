@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 from typing import TYPE_CHECKING
 
-from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, file_error, normalize
+from podwire.emulator.base import linux
+from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, normalize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -20,7 +20,7 @@ def _errors_at(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise file_error(error.errno or errno.EIO, path) from None
+        raise linux.error(linux.errno_of(error) or linux.EIO, path=path) from None
 
 
 class DiskFiles:
@@ -44,7 +44,7 @@ class DiskFiles:
         target = self._root / normalize(path).lstrip("/")
         # A symbolic link must not lead out of the root.
         if not target.resolve().is_relative_to(self._root.resolve()):
-            raise file_error(errno.EACCES, path)
+            raise linux.error(linux.EACCES, path=path)
         return target
 
     def is_read_only(self, path: str) -> bool:
@@ -55,7 +55,7 @@ class DiskFiles:
         """The file's content; OSError EFBIG if that is more than MAX_WHOLE_BYTES."""
         data = self.read_part(path, 0, MAX_WHOLE_BYTES + 1)
         if len(data) > MAX_WHOLE_BYTES:
-            raise file_error(errno.EFBIG, path)
+            raise linux.error(linux.EFBIG, path=path)
         return data
 
     def read_part(self, path: str, offset: int, size: int) -> bytes:
@@ -84,9 +84,9 @@ class DiskFiles:
             return
         if name in self._generated:
             if self._on_write is None:
-                raise file_error(errno.EACCES, path)
+                raise linux.error(linux.EACCES, path=path)
             if not self._on_write(name, data):
-                raise file_error(errno.EINVAL, path)
+                raise linux.error(linux.EINVAL, path=path)
             return
         with _errors_at(path), self._path(path).open("ab" if append else "wb") as file:
             file.write(data)
@@ -105,7 +105,7 @@ class DiskFiles:
     def remove_dir(self, path: str) -> None:
         """Remove an empty directory."""
         if normalize(path) == "/":
-            raise file_error(errno.EBUSY, path)
+            raise linux.error(linux.EBUSY, path=path)
         with _errors_at(path):
             self._path(path).rmdir()
         self._forget(path)
@@ -128,7 +128,7 @@ class DiskFiles:
         except OSError as error:
             if made:
                 return sorted(made)
-            raise file_error(error.errno or errno.EIO, path) from None
+            raise linux.error(linux.errno_of(error) or linux.EIO, path=path) from None
 
     def is_dir(self, path: str) -> bool:
         """True for a directory."""

@@ -5,11 +5,11 @@ Both take absolute paths and raise the errors of a real file system.  There are 
 
 from __future__ import annotations
 
-import errno
 import os
 import posixpath
 from typing import TYPE_CHECKING, Final, Protocol
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
 
 if TYPE_CHECKING:
@@ -38,11 +38,6 @@ def normalize(path: str) -> str:
         return path
     clean = posixpath.normpath("/" + path)
     return "/" + clean.lstrip("/")
-
-
-def file_error(number: int, path: str) -> OSError:
-    """The error of a real file system."""
-    return OSError(number, os.strerror(number), path)
 
 
 class DirectoryCopy(Protocol):
@@ -177,7 +172,7 @@ class MemoryFiles:
         """The file's content; OSError EFBIG if that is more than MAX_WHOLE_BYTES."""
         data = self.read_part(path, 0, MAX_WHOLE_BYTES + 1)
         if len(data) > MAX_WHOLE_BYTES:
-            raise file_error(errno.EFBIG, path)
+            raise linux.error(linux.EFBIG, path=path)
         return data
 
     def read_part(self, path: str, offset: int, size: int) -> bytes:
@@ -204,7 +199,7 @@ class MemoryFiles:
             return files._generated[name]()
         if name in files._files:
             return files._files[name][0]
-        raise file_error(errno.EISDIR if files._is_dir(name) else errno.ENOENT, path)
+        raise linux.error(linux.EISDIR if files._is_dir(name) else linux.ENOENT, path=path)
 
     def write(self, path: str, data: bytes, *, append: bool = False) -> None:
         """Replace or extend a file; its directory must exist."""
@@ -212,14 +207,14 @@ class MemoryFiles:
             return
         files, name, read_only = self._find(path)
         if files._is_dir(name):
-            raise file_error(errno.EISDIR, path)
+            raise linux.error(linux.EISDIR, path=path)
         if name in files._generated:
-            raise file_error(errno.EACCES, path)
+            raise linux.error(linux.EACCES, path=path)
         # A volume may be a single file.
         if name != "/" and not files._is_dir(posixpath.dirname(name)):
-            raise file_error(errno.ENOENT, path)
+            raise linux.error(linux.ENOENT, path=path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         before = files._files.get(name, (b"", 0.0))[0] if append else b""
         if name not in files._files:
             self._own(files, name)
@@ -227,7 +222,7 @@ class MemoryFiles:
             files._files[name] = (files._joined(name, before, data), self._clock())
             files._on_write(name, data, append=append)
         except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
+            raise linux.error(linux.errno_of(error) or linux.EIO, path=path) from None
 
     def _joined(self, name: str, before: Content, data: bytes) -> Content:
         """A file's new content; OSError ENOSPC if there is no room for it."""
@@ -239,7 +234,7 @@ class MemoryFiles:
             if other != name and isinstance(each, LargeFile) == to_disk
         )
         if used + size > (self._disk_limit if to_disk else self._limit):
-            raise file_error(errno.ENOSPC, name)
+            raise linux.error(linux.ENOSPC, path=name)
         if isinstance(before, LargeFile):
             before.append(data)
             return before
@@ -256,11 +251,11 @@ class MemoryFiles:
         """Unlink a file."""
         files, name, read_only = self._find(path)
         if files._is_dir(name):
-            raise file_error(errno.EISDIR, path)
+            raise linux.error(linux.EISDIR, path=path)
         if name not in files._files:
-            raise file_error(errno.ENOENT, path)
+            raise linux.error(linux.ENOENT, path=path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         del files._files[name]
         files.modes.pop(name, None)
         files.owners.pop(name, None)
@@ -271,12 +266,12 @@ class MemoryFiles:
     def make_dir(self, path: str) -> None:
         """Make a directory; its parent must exist."""
         if self.exists(path):
-            raise file_error(errno.EEXIST, path)
+            raise linux.error(linux.EEXIST, path=path)
         files, name, read_only = self._find(path)
         if not files._is_dir(posixpath.dirname(name)):
-            raise file_error(errno.ENOENT, path)
+            raise linux.error(linux.ENOENT, path=path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         files._directories[name] = None
         self._own(files, name)
         files._on_make_dir(name)
@@ -285,11 +280,11 @@ class MemoryFiles:
         """Remove an empty directory."""
         files, name, read_only = self._find(path)
         if self.listdir(path):
-            raise file_error(errno.ENOTEMPTY, path)
+            raise linux.error(linux.ENOTEMPTY, path=path)
         if normalize(path) in ("/", *self._mounts):
-            raise file_error(errno.EBUSY, path)
+            raise linux.error(linux.EBUSY, path=path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         del files._directories[name]
         files.modes.pop(name, None)
         files.owners.pop(name, None)
@@ -308,7 +303,7 @@ class MemoryFiles:
         """The names in a directory, sorted."""
         files, name, _ = self._find(path)
         if not self.is_dir(path):
-            raise file_error(errno.ENOTDIR if self.exists(path) else errno.ENOENT, path)
+            raise linux.error(linux.ENOTDIR if self.exists(path) else linux.ENOENT, path=path)
         found = files._below(name)
         if files is self:
             prefix = name.rstrip("/") + "/"
@@ -358,7 +353,7 @@ class MemoryFiles:
         """Change the permissions of a file or directory."""
         files, name, read_only = self._find(path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         files.modes[name] = mode
 
     def _own(self, files: MemoryFiles, name: str) -> None:
@@ -376,7 +371,7 @@ class MemoryFiles:
         """Give a file or directory to another user and group."""
         files, name, read_only = self._find(path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         files.owners[name] = owner
 
     def is_mount(self, path: str) -> bool:
@@ -391,7 +386,7 @@ class MemoryFiles:
         """Change the modification time of a regular file; others have none."""
         files, name, read_only = self._find(path)
         if read_only:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         if name in files._files:
             files._files[name] = (files._files[name][0], mtime)
             files._on_set_mtime(name, mtime)
@@ -403,4 +398,4 @@ class MemoryFiles:
             return files._files[name][1]
         if self.exists(path):
             return self._clock()
-        raise file_error(errno.ENOENT, path)
+        raise linux.error(linux.ENOENT, path=path)

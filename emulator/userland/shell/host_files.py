@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import errno
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import (
     DISK_FILES_LIMIT_BYTES,
     MemoryFiles,
-    file_error,
     normalize,
 )
 from podwire.emulator.userland.shell.large_files import LargeFile
@@ -89,7 +88,7 @@ class HostFiles(MemoryFiles):
 
     def _joined(self, name: str, before: Content, data: bytes) -> Content:
         if len(before) + len(data) > DISK_FILES_LIMIT_BYTES:
-            raise file_error(errno.ENOSPC, name)
+            raise linux.error(linux.ENOSPC, path=name)
         return b""
 
     def memory(self) -> int:

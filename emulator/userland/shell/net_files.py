@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import errno
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.shell.files import MemoryFiles, file_error, normalize
+from podwire.emulator.base import linux
+from podwire.emulator.userland.shell.files import MemoryFiles, normalize
 from podwire.emulator.userland.shell.proc_sys import ProcSys
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def with_net_files(
 
 def _content(path: str, text: str | None) -> bytes:
     if text is None:
-        raise file_error(errno.EINVAL, path)
+        raise linux.error(linux.EINVAL, path=path)
     return text.encode()
 
 
@@ -65,11 +65,11 @@ class _SysctlFiles(MemoryFiles):
     def write(self, path: str, data: bytes, *, append: bool = False) -> None:
         name = normalize(path)
         if name not in self._sysctls:
-            raise file_error(errno.EISDIR if self.is_dir(name) else errno.ENOENT, path)
+            raise linux.error(linux.EISDIR if self.is_dir(name) else linux.ENOENT, path=path)
         if not self._may_set:
-            raise file_error(errno.EROFS, path)
+            raise linux.error(linux.EROFS, path=path)
         if not self._sysctls.write(name, data):
-            raise file_error(errno.EINVAL, path)
+            raise linux.error(linux.EINVAL, path=path)
 
     def is_read_only(self, path: str) -> bool:
         return not self._may_set or normalize(path) not in self._sysctls
@@ -138,7 +138,7 @@ class NetFiles:
         try:
             return files.size(path)
         except OSError as error:
-            if files is self.below or error.errno != errno.EINVAL:
+            if files is self.below or linux.errno_of(error) != linux.EINVAL:
                 raise
             return 0
 

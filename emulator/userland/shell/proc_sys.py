@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import errno
-import os
 import re
 from collections.abc import Callable, Mapping
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.stack.netfilter.conntrack import settings as conntrack
 from podwire.emulator.net.stack.sysctl import (
     IP_FORWARD,
@@ -85,7 +84,8 @@ class SysctlError(OSError):
     """A rejected read or write: ENOENT, EINVAL, EACCES, or ENOTSUP for what is not emulated."""
 
     def __init__(self, number: int) -> None:
-        super().__init__(number, "not emulated" if number == errno.ENOTSUP else os.strerror(number))
+        text = "not emulated" if number == linux.ENOTSUP else linux.strerror(number)
+        super().__init__(linux.host_errno(number), text)
 
 
 def parse_setting(text: str) -> int | None:
@@ -131,7 +131,7 @@ def read_sysctl(ns: NetNs, name: str) -> str:
 
     if name in other_sysctls.DEFAULTS:
         return other_sysctls.DEFAULTS[name]
-    raise SysctlError(errno.ENOTSUP if other_sysctls.exists(name, ns.devices) else errno.ENOENT)
+    raise SysctlError(linux.ENOTSUP if other_sysctls.exists(name, ns.devices) else linux.ENOENT)
 
 
 def write_sysctl(ns: NetNs, name: str, text: str) -> None:
@@ -144,13 +144,13 @@ def write_sysctl(ns: NetNs, name: str, text: str) -> None:
 
 def _write(ns: NetNs, name: str, text: str, current: str) -> None:
     if name == conntrack.COUNT or (name in _SHARED and ns is not ns.kernel.root):
-        raise SysctlError(errno.EACCES)
+        raise SysctlError(linux.EACCES)
     if name == RESERVED_PORTS:
         ns.sysctl.set_vector(name, _parse_ports(text))
         return
     if name not in VECTORS and ns.sysctl.read(name, ns.devices) is None:
         if text.split() != current.split():
-            raise SysctlError(errno.ENOTSUP)
+            raise SysctlError(linux.ENOTSUP)
         return
     key = name.rpartition(".")[2]
     before = tuple(map(int, current.split()))
@@ -158,12 +158,12 @@ def _write(ns: NetNs, name: str, text: str, current: str) -> None:
     least, most = _EMULATED.get(key, (values[0], values[0]))
     is_fixed = name in NOT_EMULATED or key in NOT_EMULATED
     if (is_fixed and values != before) or not least <= values[0] <= most:
-        raise SysctlError(errno.ENOTSUP)
+        raise SysctlError(linux.ENOTSUP)
     sockets = ns.sockets.settings
     if (name == PORT_RANGE and not sockets.unprivileged_port_start <= values[0] <= values[1]) or (
         name == UNPRIVILEGED_PORT_START and values[0] > sockets.port_range[0]
     ):
-        raise SysctlError(errno.EINVAL)
+        raise SysctlError(linux.EINVAL)
     if name == PING_GROUP_RANGE and values[0] > values[1]:
         values = (1, 0)
     if name in VECTORS:
@@ -178,10 +178,10 @@ def _parse_numbers(text: str, before: tuple[int, ...], least: int, most: int) ->
     for word in text.split():
         number = parse_setting(word)
         if number is None or not least <= number <= most:
-            raise SysctlError(errno.EINVAL)
+            raise SysctlError(linux.EINVAL)
         values.append(number)
     if not 1 <= len(values) <= len(before):
-        raise SysctlError(errno.EINVAL)
+        raise SysctlError(linux.EINVAL)
     return (*values, *before[len(values) :])
 
 
@@ -192,7 +192,7 @@ def _parse_ports(text: str) -> tuple[int, ...]:
         low, dash, high = item.partition("-")
         first, last = parse_setting(low), parse_setting(high if dash else low)
         if first is None or last is None or not first <= last <= _PORT_MAX:
-            raise SysctlError(errno.EINVAL)
+            raise SysctlError(linux.EINVAL)
         ports.update(range(first, last + 1))
     return tuple(sorted(ports))
 
@@ -202,7 +202,7 @@ def set_or_warn(ns: NetNs, name: str, text: str, warn: Callable[[str], None] | N
     try:
         write_sysctl(ns, name, text)
     except SysctlError as error:
-        if warn is None or error.errno != errno.ENOTSUP:
+        if warn is None or linux.errno_of(error) != linux.ENOTSUP:
             raise
         warn(f'sysctl "{name}" is not emulated: setting it to "{text.strip()}" has no effect')
 
@@ -222,7 +222,7 @@ class ProcSys(Mapping[str, Callable[[], bytes]]):
         try:
             read_sysctl(self._ns, name)
         except SysctlError as error:
-            if error.errno == errno.ENOENT:
+            if linux.errno_of(error) == linux.ENOENT:
                 raise KeyError(path) from None
         return lambda: f"{read_sysctl(self._ns, name)}\n".encode()
 
@@ -242,7 +242,7 @@ class ProcSys(Mapping[str, Callable[[], bytes]]):
         try:
             set_or_warn(self._ns, name, data.decode("ascii", "replace"), self._warn)
         except SysctlError as error:
-            if error.errno != errno.EINVAL:
+            if linux.errno_of(error) != linux.EINVAL:
                 raise
             return False
         return True

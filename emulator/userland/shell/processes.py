@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import signal
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     import asyncio
@@ -32,7 +33,7 @@ class Process:
     def send_signal(self, name: str) -> None:
         """Deliver a signal; a process without a handler terminates."""
         if name == "KILL" or not self.handle(name):
-            self.signal = signal.Signals[f"SIG{name}"]
+            self.signal = linux.SIGNALS[name]
             self.task.cancel()
 
     def status(self) -> int:

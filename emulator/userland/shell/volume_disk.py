@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 import stat
 from typing import TYPE_CHECKING
 
-from podwire.emulator.userland.shell.files import file_error
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,8 +31,8 @@ class VolumeDisk:
         resolved = os.path.join(os.path.realpath(self._folder + head), tail)
         *parts, name = os.path.relpath(resolved, self._folder).split("/")
         if ".." in (*parts, name):
-            raise file_error(errno.EACCES, path)
-        flags = os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW
+            raise linux.error(linux.EACCES, path=path)
+        flags = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW
         try:
             with contextlib.ExitStack() as opened:
                 place = None
@@ -43,7 +42,7 @@ class VolumeDisk:
                 assert place is not None
                 yield place, name
         except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
+            raise linux.error(linux.errno_of(error) or linux.EIO, path=path) from None
 
     @contextlib.contextmanager
     def _open(self, path: str, flags: int) -> Iterator[int]:

@@ -6,13 +6,12 @@ A datagram that reaches a socket is assumed to get a response.
 
 from __future__ import annotations
 
-import errno
-import os
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.node.control.full_size import MAX_PAYLOAD
 from podwire.agents.node.control.probes import PING_BYTES
+from podwire.emulator.base import linux
 from podwire.emulator.host.control.walks import CONNECT, FROM_CLIENT, FROM_SERVER
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import family_of
@@ -154,7 +153,7 @@ class Ends:
             return Drop(DropReason.NO_SOCKET, f"tcp port {sock.sport}")
         if flags & RST:
             if sock == self._client and self.stage == CONNECT:
-                self._reject(errno.ECONNREFUSED)
+                self._reject(linux.ECONNREFUSED)
         elif flags == SYN:
             self._server = sock
             self._mss[FROM_SERVER] = tcp.mss_of(data, at) or MAX_PAYLOAD
@@ -190,8 +189,8 @@ class Ends:
             self._reject(icmp_errno(kind, code, family_of(packet.src).version))
 
     def _reject(self, number: int) -> None:
-        is_refused = number == errno.ECONNREFUSED and self.protocol != "icmp"
-        self._fail(f"response: {os.strerror(number)}", "refused" if is_refused else "")
+        is_refused = number == linux.ECONNREFUSED and self.protocol != "icmp"
+        self._fail(f"response: {linux.strerror(number)}", "refused" if is_refused else "")
 
     def _fail(self, text: str, failure: str) -> None:
         answered = failure != "not-sent"

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import errno
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.settings import SocketSettings
@@ -24,7 +25,7 @@ ROOT_CREDENTIALS: Final = Credentials(True, True, (0,))
 def check_bind(settings: SocketSettings, credentials: Credentials, port: int) -> None:
     """Raise EACCES for a port below ip_unprivileged_port_start."""
     if 0 < port < settings.unprivileged_port_start and not credentials.may_bind_low_ports:
-        raise OSError(errno.EACCES, "Permission denied")
+        raise linux.error(linux.EACCES)
 
 
 def check_ping(settings: SocketSettings, credentials: Credentials) -> None:
@@ -32,4 +33,4 @@ def check_ping(settings: SocketSettings, credentials: Credentials) -> None:
     first, last = settings.ping_groups
     is_member = any(first <= group <= last for group in credentials.groups)
     if not is_member and not credentials.may_open_raw_sockets:
-        raise OSError(errno.EACCES, "Permission denied")
+        raise linux.error(linux.EACCES)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import IP_MAX, any_address
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError, raise_drop, source_for
@@ -131,7 +131,7 @@ class PingSockets:
                 sock = PingSocket(self, ident, binding)
                 self._sockets[ident] = sock
                 return sock
-        raise OSError(errno.EAGAIN, "Resource temporarily unavailable")
+        raise linux.error(linux.EAGAIN)
 
     def remove(self, sock: PingSocket) -> None:
         """Forget a closed socket."""
@@ -152,9 +152,9 @@ class PingSockets:
         """Build and send one echo request."""
         ns, family, is_ipv4 = self._ns, family_of(dst), dst <= IP_MAX
         if len(data) > (MAX_PAYLOAD if is_ipv4 else MAX_PAYLOAD6):
-            raise OSError(errno.EMSGSIZE, "Message too long")
+            raise linux.error(linux.EMSGSIZE)
         if sock.source and any_address(sock.source) != any_address(dst):
-            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            raise linux.error(linux.EAFNOSUPPORT)
         source = source_for(ns, sock.source, dst, device)
         mtu = ns.route_mtu(dst, source, device)
         fits = family.header_len + icmpv4.HEADER_LEN + len(data) <= mtu

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import errno
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import (
     IP_MAX,
     LOOPBACK6,
@@ -56,11 +56,11 @@ def bind(ns: SocketNamespace, ip: int, v6only: bool, device: str = "") -> Bindin
     else:
         ip = unmapped(Addr(ip))
         if (v6only and ip <= IP_MAX) or (needs_scope(ip) and not device):
-            raise OSError(errno.EINVAL, "Invalid argument")
+            raise linux.error(linux.EINVAL)
         # Binding a specific IPv6 address sets IPV6_V6ONLY.
         binding = Binding(ip, 6, v6only or ip > V6, device if needs_scope(ip) else "")
     if ip not in (0, V6) and not ns.is_local(ip) and not (ip > IP_MAX and is_multicast(ip)):
-        raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+        raise linux.error(linux.EADDRNOTAVAIL)
     return binding
 
 
@@ -68,11 +68,11 @@ def destination(local: Binding, ip: int) -> int:
     """Return the address on the wire for a peer; raises OSError if the socket cannot reach it."""
     if local.version == 4:
         if ip > IP_MAX:
-            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            raise linux.error(linux.EAFNOSUPPORT)
         return ip
     ip = LOOPBACK6 if ip == V6 else unmapped(Addr(ip))
     if not (local.accepts(ip) if local.ip == V6 else (local.ip > IP_MAX) == (ip > IP_MAX)):
-        raise OSError(errno.ENETUNREACH, "Network is unreachable")
+        raise linux.error(linux.ENETUNREACH)
     return ip
 
 

@@ -6,10 +6,10 @@ an IPv6 socket has IPv4 addresses here; only the names that programs see are IPv
 
 from __future__ import annotations
 
-import errno
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.net.addr import IP_MAX, V6, any_address, ip_version, mapped, needs_scope
 from podwire.emulator.net.stack.hooks import LocalDelivery
@@ -142,10 +142,10 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 self._rng, self.settings, lambda candidate: self._listening(binding, candidate)
             )
             if free is None:
-                raise OSError(errno.EADDRINUSE, "Address already in use")
+                raise linux.error(linux.EADDRINUSE)
             port = free
         elif self._listening(binding, port):
-            raise OSError(errno.EADDRINUSE, "Address already in use")
+            raise linux.error(linux.EADDRINUSE)
         listener = TcpListener(self, binding, port, backlog)
         self._listeners[listener.local] = listener
         return listener
@@ -172,7 +172,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         device = device if device and needs_scope(dst) else binding.device
         source = connected_source(self._ns, binding.ip, dst, device)
         if len(self._connections) >= MAX_CONNECTIONS:
-            raise OSError(errno.ENOBUFS, "No buffer space available")
+            raise linux.error(linux.ENOBUFS)
         port = local.port
         if not port:
             free = pick_port(
@@ -184,13 +184,13 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 ),
             )
             if free is None:
-                raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+                raise linux.error(linux.EADDRNOTAVAIL)
             port = free
         key = (source, port, dst, dport)
         old = self._connections.get(key)
         if old is not None:
             if old.state is not TIME_WAIT:
-                raise OSError(errno.EADDRINUSE, "Address already in use")
+                raise linux.error(linux.EADDRINUSE)
             if iss is None:
                 iss = (old.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
             self._forget(old)
@@ -358,7 +358,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             connection.abort()
         listener.accept_queue.clear()
 
-    def close(self, error: int = errno.ENETDOWN) -> None:
+    def close(self, error: int = linux.ENETDOWN) -> None:
         """End every socket with ``error`` because the namespace is deleted; nothing is sent."""
         for listener in list(self._listeners.values()):
             self.remove_listener(listener)
@@ -386,7 +386,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         """Reset the TCP connections of killed programs; those that they have closed continue."""
         for connection in list(self._connections.values()):
             if not connection.orphan:
-                connection.abort(errno.ECONNRESET)
+                connection.abort(linux.ECONNRESET)
 
     def forget_host(self, ip: int, died_at: float) -> None:
         """Reset the TCP connections with a host that died at a time of the clock.
@@ -399,7 +399,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 and connection.opened_at < died_at
                 and connection.state is not SYN_SENT
             ):
-                connection.abort(errno.ECONNRESET)
+                connection.abort(linux.ECONNRESET)
 
     # -- snapshots -----------------------------------------------------------------------------
 

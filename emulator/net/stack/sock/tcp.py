@@ -16,9 +16,9 @@ This module has the application's calls and the timers.  The base classes in ``t
 
 from __future__ import annotations
 
-import errno
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
 from podwire.emulator.net.stack.sock.mtu_search import BLACK_HOLE_TIMEOUTS
 from podwire.emulator.net.stack.sock.tcp_input import MIN_MSS, TIME_WAIT_S, TcpInput
@@ -208,7 +208,7 @@ class TcpConnection(TcpInput):
         if self._keepalive is not None and now >= self._keepalive.at:
             # What is sent again anyway is a probe, too.
             if snd.una == snd.nxt and self._keepalive.has_lost_peer(now):
-                self.abort(errno.ETIMEDOUT)
+                self.abort(linux.ETIMEDOUT)
             elif snd.una == snd.nxt:
                 self._wants_probe = True
             else:
@@ -229,7 +229,7 @@ class TcpConnection(TcpInput):
             self._probes += 1
             self._retries += self.orphan
             if self._probes > limit or self._retries > limit:
-                self.abort(self.soft_error or errno.ETIMEDOUT)
+                self.abort(self.soft_error or linux.ETIMEDOUT)
             elif snd.on_persist():
                 self._wants_probe = True
             return
@@ -237,7 +237,7 @@ class TcpConnection(TcpInput):
         if self._retries > limit:
             # The peer does not answer any more.
             self.mib["TcpExtTCPAbortOnTimeout"] += 1
-            self._end(self.soft_error or errno.ETIMEDOUT)
+            self._end(self.soft_error or linux.ETIMEDOUT)
             return
         self.mib["TcpExtTCPTimeouts"] += 1
         if self.state in (SYN_SENT, SYN_RECEIVED):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import errno
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.sock.errors import icmp_errno
 from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
@@ -111,7 +111,7 @@ class TcpInput(TcpOutput):
             return
         if flags & RST:
             if ack_ok:
-                self._end(errno.ECONNREFUSED)
+                self._end(linux.ECONNREFUSED)
             return
         if not flags & SYN:
             return
@@ -198,7 +198,7 @@ class TcpInput(TcpOutput):
             return
         rcv = self.rcv
         if self.orphan and payload and seq + len(payload) > rcv.next:
-            self.abort(errno.ECONNRESET)  # no program will read it (RFC 9293 section 3.10.4)
+            self.abort(linux.ECONNRESET)  # no program will read it (RFC 9293 section 3.10.4)
             return
         before = rcv.queued
         in_order = rcv.accept(seq, payload, bool(flags & FIN))
@@ -225,13 +225,13 @@ class TcpInput(TcpOutput):
     def _receive_reset(self) -> None:
         match self.state:
             case State.SYN_RECEIVED:
-                self._end(errno.ECONNREFUSED)
+                self._end(linux.ECONNREFUSED)
             case State.CLOSE_WAIT:
-                self._end(errno.EPIPE)
+                self._end(linux.EPIPE)
             case State.TIME_WAIT | State.CLOSING | State.LAST_ACK:
                 self._end(0)
             case _:
-                self._end(errno.ECONNRESET)
+                self._end(linux.ECONNRESET)
 
     def receive_icmp(self, icmp_type: int, code: int, mtu: int, seq: int) -> None:
         """An ICMP error quoted a segment of ours with wire sequence number ``seq``.
@@ -245,7 +245,7 @@ class TcpInput(TcpOutput):
             return
         family = family_of(self.remote.ip)
         error = icmp_errno(icmp_type, code, family.version)
-        if error == errno.EMSGSIZE:
+        if error == linux.EMSGSIZE:
             mss = max(MIN_MSS, (mtu or 576) - family.header_len - tcp.HEADER_LEN)
             if mss < snd.mss and (family.version == 4 or mtu >= ipv6.MIN_MTU):
                 self.mss = min(self.mss, mss)

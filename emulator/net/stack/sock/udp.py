@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import IP_MAX, V6, ip_version, needs_scope
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.errors import (
@@ -136,7 +136,7 @@ class UdpSocket:
         """
         target = to or self.remote
         if target is None:
-            raise OSError(errno.EDESTADDRREQ, "Destination address required")
+            raise linux.error(linux.EDESTADDRREQ)
         dst = destination(self.binding, target.ip)
         device = device if device and needs_scope(dst) else self.binding.device
         self._sockets.transmit(self.local, dst, target.port, data, ttl, device)
@@ -187,10 +187,10 @@ class UdpSockets:
                 self._rng, self._settings, lambda candidate: self._taken(binding, candidate)
             )
             if free is None:
-                raise OSError(errno.EAGAIN, "Resource temporarily unavailable")
+                raise linux.error(linux.EAGAIN)
             port = free
         elif not reuse_address and self._taken(binding, port):
-            raise OSError(errno.EADDRINUSE, "Address already in use")
+            raise linux.error(linux.EADDRINUSE)
         sock = UdpSocket(self, binding, port, remote)
         self._by_port.setdefault(port, []).append(sock)
         return sock
@@ -272,7 +272,7 @@ class UdpSockets:
             sock.notify()
         if sock.remote is not None:
             error = icmp_errno(report.icmp_type, report.code, ip_version(report.reporter))
-            if error and error != errno.EMSGSIZE:
+            if error and error != linux.EMSGSIZE:
                 sock.error = error
                 sock.notify()
 
@@ -282,7 +282,7 @@ class UdpSockets:
         """Build and send one datagram, fragmented by the namespace if it is too big."""
         ns, is_ipv4 = self._ns, dst <= IP_MAX
         if len(data) > (MAX_PAYLOAD if is_ipv4 else MAX_PAYLOAD6):
-            raise OSError(errno.EMSGSIZE, "Message too long")
+            raise linux.error(linux.EMSGSIZE)
         src = source_for(ns, local.ip, dst, device)
         datagram = udp.build(src, dst, local.port, dport, data)
         # DF as with IP_PMTUDISC_WANT: set where the datagram fits, else it is fragmented here.

@@ -8,6 +8,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.instances.instance import outside_pods
 from podwire.emulator.testing.serving.network.errors import rejected
@@ -51,7 +52,7 @@ def wait(
         try:
             return await asyncio.wait_for(work(), timeout)
         except TimeoutError as error:
-            raise (error if error.errno else TimeoutError("timed out")) from None
+            raise (error if linux.errno_of(error) else TimeoutError("timed out")) from None
 
     responded, deadline = threading.Event(), time.monotonic() + BLOCKED_LOOP_S
     loop.call_soon_threadsafe(responded.set, context=outside_pods())

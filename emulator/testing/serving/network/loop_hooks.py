@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import functools
 import select
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.aio.asyncio_network import of_family
-from podwire.emulator.net.aio.stack_transport import error_of
 from podwire.emulator.testing.instances.instance import (
     CURRENT,
     in_pods,
@@ -60,7 +59,7 @@ def _take_connection(instance: Instance, sock: socket.socket) -> PodTransport:
     transport = own_socket(instance, sock).pair.detach()
     sock.close()
     if transport is None:
-        raise error_of(errno.ENOTCONN)
+        raise linux.error(linux.ENOTCONN)
     return transport
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import _socket
 import asyncio
 import contextlib
-import errno
 import functools
 import os
 import socket
@@ -18,9 +17,9 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.net.aio.stack_transport import error_of
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.instances.instance import State
 from podwire.emulator.testing.serving.network import blocking_sockets, endpoints
@@ -44,6 +43,7 @@ WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteErr
 REUSEADDR: Final = (socket.SOL_SOCKET, socket.SO_REUSEADDR)
 REUSEPORT: Final = (socket.SOL_SOCKET, socket.SO_REUSEPORT)
 LINGER: Final = (socket.SOL_SOCKET, socket.SO_LINGER)
+DOMAIN: Final = (socket.SOL_SOCKET, getattr(socket, "SO_DOMAIN", -1))  # macOS has none
 V6ONLY: Final = (socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
 KEEPALIVE_OPTIONS: Final = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE),
@@ -102,7 +102,7 @@ class PlainSocket:
         self.server: endpoints.PodServer | None = None
         self.options: dict[tuple[int, int], Any] = {
             (socket.SOL_SOCKET, socket.SO_TYPE): sock.type,
-            (socket.SOL_SOCKET, socket.SO_DOMAIN): sock.family,
+            DOMAIN: sock.family,
             LINGER: sock.getsockopt(*LINGER, 8),
         }
         earlier = [REUSEADDR, REUSEPORT, *([V6ONLY] if sock.family == socket.AF_INET6 else [])]
@@ -160,7 +160,7 @@ class PlainSocket:
     def bind(self, sock: socket.socket, address: Any) -> None:
         """Reserve an address in the pod."""
         if self.ports or self.peername or self._is_connecting:
-            raise error_of(errno.EINVAL)
+            raise linux.error(linux.EINVAL)
         if not 0 <= address[1] <= 0xFFFF:
             raise OverflowError("bind(): port must be 0-65535.")
         found = socket.getaddrinfo(address[0] or None, 0, sock.family, flags=socket.AI_PASSIVE)
@@ -174,7 +174,7 @@ class PlainSocket:
             with _BINDING:
                 self.ports = (port := check_port(self.instance, self, port),)
         except OSError as error:
-            if error.errno == errno.EADDRINUSE and self.options[REUSEPORT]:
+            if linux.errno_of(error) == linux.EADDRINUSE and self.options[REUSEPORT]:
                 what = f"SO_REUSEPORT to share port {port.number}"
                 raise rejected(self.instance, what, "use one socket") from None
             raise
@@ -183,9 +183,9 @@ class PlainSocket:
     def listen(self, sock: socket.socket) -> endpoints.PodServer:
         """Start to listen; the pod's kernel follows before the next socket is opened."""
         if sock.type != socket.SOCK_STREAM:
-            raise error_of(errno.EOPNOTSUPP)
+            raise linux.error(linux.EOPNOTSUPP)
         if self.peername or self._is_connecting:
-            raise error_of(errno.EINVAL)
+            raise linux.error(linux.EINVAL)
         if self.server is None:
             if not self.ports:
                 self.bind(sock, ("", 0))
@@ -208,11 +208,11 @@ class PlainSocket:
     def accept(self, sock: socket.socket) -> tuple[socket.socket, Any]:
         """Return the next connection and its peer's address."""
         if self.server is None or not self._call(_read_byte, sock):
-            raise self.take_error() or error_of(errno.EINVAL)
+            raise self.take_error() or linux.error(linux.EINVAL)
         try:
             transport = self.server.waiting.pop(0)
         except IndexError:  # the listener has been closed since
-            raise error_of(errno.EINVAL) from None
+            raise linux.error(linux.EINVAL) from None
         connection = socket.socket(sock.family, sock.type, sock.proto)
         accepted = PlainSocket(self.instance, connection)
         accepted.options[LINGER] = self.options[LINGER]
@@ -231,7 +231,7 @@ class PlainSocket:
         self._prepare(sock, address)
         self.pair.block_writing()
         self.instance.loop.call_soon_threadsafe(self._begin, sock.family, address)
-        raise error_of(errno.EINPROGRESS)
+        raise linux.error(linux.EINPROGRESS)
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
         """Connect on the event loop."""
@@ -240,9 +240,9 @@ class PlainSocket:
 
     def _prepare(self, sock: socket.socket, address: Any) -> None:
         if self._is_connecting:
-            raise error_of(errno.EALREADY)
+            raise linux.error(linux.EALREADY)
         if self.peername or self.server:
-            raise error_of(errno.EISCONN)
+            raise linux.error(linux.EISCONN)
         if error := self.take_error():
             raise error
         if not 0 <= address[1] <= 0xFFFF:
@@ -289,15 +289,17 @@ class PlainSocket:
             self._follow(sock)
         is_unconnected = self.pair.is_open and not (self.peername or self._is_connecting)
         if name != "shutdown" and is_unconnected:
-            raise error_of(errno.EPIPE if "send" in name else errno.ENOTCONN)
+            raise linux.error(linux.EPIPE if "send" in name else linux.ENOTCONN)
         if name == "shutdown" and (not self.pair.is_open or (is_unconnected and not self.server)):
-            raise error_of(errno.ENOTCONN)
+            raise linux.error(linux.ENOTCONN)
         try:
             result = self._call(function, sock, *args)
         except (*WOULD_BLOCK, TimeoutError):
             raise
         except OSError as error:
-            if self.pair.error is None and error.errno == errno.ECONNRESET:  # only the pair's
+            if (
+                self.pair.error is None and linux.errno_of(error) == linux.ECONNRESET
+            ):  # only the pair's
                 return self.call(function, sock, *args)
             raise self.take_error() or error from None
         is_empty = (result[0] if isinstance(result, tuple) else result) in (b"", 0)

@@ -6,12 +6,12 @@ queried.  The open sockets of an instance therefore list what they have bound, a
 
 from __future__ import annotations
 
-import errno
 import random
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import V6, Addr, is_loopback, unmapped
-from podwire.emulator.net.aio.stack_transport import error_of, ip_of
+from podwire.emulator.net.aio.stack_transport import ip_of
 from podwire.emulator.net.stack.sock.ports import Binding, pick_port
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 
@@ -49,14 +49,14 @@ def check_port(instance: Instance, owner: object, port: Port) -> Port:
     """Return ``port``, with a free number instead of 0, or raise the OSError of ``bind``."""
     ip = port.binding.ip
     if ip not in (0, V6, *map(ip_of, instance.addresses)) and not is_loopback(ip):
-        raise error_of(errno.EADDRNOTAVAIL)
+        raise linux.error(linux.EADDRNOTAVAIL)
     taken = _taken(instance, owner)
     if not port.number:
         numbers = {each.number for each in taken}
         free = pick_port(random.SystemRandom(), SocketSettings(), numbers.__contains__)
         port = port._replace(number=free or 0)
     if not port.number or any(map(port.conflicts, taken)):
-        raise error_of(errno.EADDRINUSE)
+        raise linux.error(linux.EADDRINUSE)
     return port
 
 

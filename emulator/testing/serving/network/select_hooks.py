@@ -1,4 +1,4 @@
-"""Lets served code wait in ``select``, ``poll`` and ``epoll``, on which ``selectors`` builds."""
+"""Lets served code wait in ``select``, ``poll``, ``epoll`` and ``kqueue``."""
 
 from __future__ import annotations
 
@@ -63,6 +63,13 @@ def _epoll(_: object, original: Hook, epoll: Any, timeout: Any = None, maxevents
     return _wait(lambda seconds: original(epoll, seconds, maxevents), timeout)
 
 
+def _kqueue(
+    _: object, original: Hook, queue: Any, changes: Any, most: int, timeout: Any = None, /
+) -> Any:
+    original(queue, changes, 0)
+    return _wait(lambda seconds: original(queue, None, most, seconds), timeout) if most else []
+
+
 class _Poll:
     """Wraps the result of ``select.poll()``, whose class has no name that could be patched."""
 
@@ -80,6 +87,7 @@ SELECT: Final = PatchSet(
         "select: select": in_pods(_select),
         "select: poll": in_pods(_Poll),
         "select.epoll: poll": in_pods(_epoll),
+        "select.kqueue: control": in_pods(_kqueue),
     },
     redirect_builtins=True,
 )

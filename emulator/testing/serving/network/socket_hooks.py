@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import errno
 import functools
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.aio.stack_transport import error_of
 from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import blocking_sockets
@@ -111,7 +110,7 @@ def _connect_ex(original: Hook, sock: socket.socket, address: Any) -> Any:
     except socket.gaierror:
         raise
     except OSError as error:
-        return error.errno or errno.EAGAIN  # a timeout has no number
+        return linux.host_errno(linux.errno_of(error) or linux.EAGAIN)  # a timeout has no number
     return 0
 
 
@@ -154,8 +153,10 @@ def _getsockopt(original: Hook, sock: socket.socket, level: int, option: int, *s
     if (plain := plain_socket(sock)) is None:
         return original(sock, level, option, *size)
     if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
-        number = getattr(error, "errno", None) or -1 if (error := plain.take_error()) else 0
-        return errno.EHOSTUNREACH if number < 0 else number  # as for a name that has no address
+        if (error := plain.take_error()) is None:
+            return 0
+        number = 0 if isinstance(error, socket.gaierror) else linux.errno_of(error)
+        return linux.host_errno(number or linux.EHOSTUNREACH)  # as for a name that has no address
     if (level, option) not in plain.options and level == socket.SOL_SOCKET:
         return original(sock, level, option, *size)
     return plain.options.get((level, option), bytes(*size) if size else 0)
@@ -169,7 +170,7 @@ def _getpeername(original: Hook, sock: socket.socket) -> Any:
     if (plain := plain_socket(sock)) is None:
         return original(sock)
     if plain.peername is None or not plain.pair.is_open:
-        raise error_of(errno.ENOTCONN)
+        raise linux.error(linux.ENOTCONN)
     return plain.peername
 
 

@@ -10,11 +10,9 @@ from __future__ import annotations
 import _socket
 import asyncio
 import contextlib
-import fcntl
 import os
 import select
 import socket
-import termios
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.serving.network.transports import PodTransport
 
 CHUNK_BYTES: Final = 64 * 1024
+NOSIGNAL: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE by default
 
 
 def inode(descriptor: int) -> int:
@@ -217,7 +216,7 @@ class SocketPair(asyncio.Protocol):
     def _copy_to_program(self) -> None:
         with contextlib.suppress(BlockingIOError, ConnectionError):
             while self._unread:
-                del self._unread[: self._far.send(self._unread, socket.MSG_NOSIGNAL)]
+                del self._unread[: self._far.send(self._unread, NOSIGNAL)]
                 self.changed.set()
             if self.has_eof and not self._has_passed_eof:
                 self._has_passed_eof = True
@@ -234,6 +233,9 @@ class SocketPair(asyncio.Protocol):
 
     def queued_bytes(self) -> int:
         """Return how much the program can read now."""
+        import fcntl
+        import termios
+
         with contextlib.suppress(OSError):  # a thread is closing the descriptor
             if inode(self._descriptor) == self.inode:
                 count = fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4))

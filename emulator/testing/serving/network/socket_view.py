@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import errno
 import functools
 import os
 import socket
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base import linux
 from podwire.emulator.testing.serving.network.pod import PROTOCOLS
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @functools.cache
 def _idle_descriptor() -> int:
-    return os.eventfd(0)
+    return os.pipe()[0]  # the other end stays open
 
 
 class SocketView:
@@ -53,7 +53,7 @@ class SocketView:
     def getpeername(self) -> tuple[str, int]:
         """Return the address of the peer."""
         if self._peer is None:
-            raise OSError(errno.ENOTCONN, os.strerror(errno.ENOTCONN))
+            raise linux.error(linux.ENOTCONN)
         return self._peer
 
     def gettimeout(self) -> float:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import errno
 import socket
 import struct
 import sys
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.testing.instances.errors import LIBRARIES
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
@@ -326,7 +326,7 @@ class PodTransport(_Boundary, asyncio.Transport):
                 self.abort()
                 return
             error = crossed(self._instance, CURRENT.get())
-            self._force_close(ConnectionResetError(errno.ECONNRESET, str(error)))
+            self._force_close(linux.error(linux.ECONNRESET, str(error)))
             raise error
         self._call("write", data)
 

@@ -14,6 +14,7 @@ import dns.name
 import dns.rcode
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.linux import EAI_AGAIN, EAI_FAIL, EAI_NODATA, EAI_NONAME
 from podwire.emulator.userland.dns.core.message import Client, Reply, Request
 from podwire.emulator.userland.dns.core.rdata import AAAA, CNAME, A
 
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf
 
 # getaddrinfo's errors, as Linux numbers them.
-EAI_NONAME, EAI_AGAIN, EAI_FAIL, EAI_NODATA = -2, -3, -4, -5
 _TEXTS: Final = {
     "glibc": {
         EAI_NONAME: "Name or service not known",

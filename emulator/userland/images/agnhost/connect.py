@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import join_host_port, split_host_port
 from podwire.emulator.net.aio.happy_eyeballs import connect_first
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
@@ -70,7 +70,7 @@ async def _tcp(
     except OSError as error:
         if isinstance(error, TimeoutError):
             return "TIMEOUT"
-        if error.errno == errno.ECONNREFUSED:
+        if linux.errno_of(error) == linux.ECONNREFUSED:
             return "REFUSED"
         return f"OTHER: dial tcp {join_host_port(addresses[0], port)}: {connect_reason(error)}"
     writer.close()
@@ -85,6 +85,6 @@ async def _udp(
     except OSError as error:
         if isinstance(error, TimeoutError):
             return f"TIMEOUT: read udp {join_host_port(address, port)}: i/o timeout"
-        kind = "REFUSED" if error.errno == errno.ECONNREFUSED else "UNKNOWN"
+        kind = "REFUSED" if linux.errno_of(error) == linux.ECONNREFUSED else "UNKNOWN"
         return f"{kind}: read udp {join_host_port(address, port)}: read: {os_reason(error)}"
     return ""

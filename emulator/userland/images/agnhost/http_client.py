@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import errno
-import os
 import socket
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import aiohttp
 from yarl import URL
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.userland.images.agnhost.core.go_text import lookup_failed
@@ -120,11 +119,11 @@ def connect_reason(error: OSError) -> str:
 
 def os_reason(error: OSError) -> str:
     """Go's words for an errno, which are Linux's in lower case."""
-    if error.errno is not None and error.errno in errno.errorcode:
-        return os.strerror(error.errno).lower()
+    if linux.errno_of(error) > 0:
+        return linux.reason(error).lower()
     return (error.strerror or str(error)).lower()
 
 
 def _lookup_failed(ctx: ContainerContext, name: str, error: OSError) -> str:
     config = read_text(ctx.files.read, "/etc/resolv.conf")
-    return lookup_failed(name, config, unknown=error.errno != socket.EAI_AGAIN)
+    return lookup_failed(name, config, unknown=linux.errno_of(error) != linux.EAI_AGAIN)

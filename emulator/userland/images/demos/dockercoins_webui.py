@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.userland.workloads.dockercoins import TAGS, names_of
 from podwire.emulator.userland.workloads.entry_point import checked
@@ -105,10 +105,10 @@ class WebUi:
 def _described(error: OSError) -> str:
     """The error in the words of Node.js and its client."""
     if isinstance(error, socket.gaierror):
-        name = "ENOTFOUND" if error.errno == socket.EAI_NONAME else "EAI_AGAIN"
+        name = "ENOTFOUND" if linux.errno_of(error) == linux.EAI_NONAME else "EAI_AGAIN"
         cause = f"getaddrinfo {name} redis redis:{PORT}"
     else:
-        cause = f"connect {os.strerror(error.errno or 0)} redis:{PORT}"
+        cause = f"connect {linux.reason(error)} redis:{PORT}"
     return f"Error: Redis connection to redis:{PORT} failed - {cause}"
 
 

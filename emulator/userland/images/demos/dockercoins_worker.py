@@ -6,11 +6,11 @@ It never exits: after any error it waits ten seconds and starts again.
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
     EmptyReplyError,
@@ -57,9 +57,9 @@ class WorkError(Exception):
 
 def _described(error: OSError) -> tuple[int | str, str]:
     """The number and the text that Python shows for an error of the system."""
-    if isinstance(error, socket.gaierror) or error.errno is None:
-        return error.errno or "-", error.strerror or str(error)
-    return error.errno, os.strerror(error.errno)
+    if isinstance(error, socket.gaierror) or not linux.errno_of(error):
+        return linux.errno_of(error) or "-", error.strerror or str(error)
+    return linux.errno_of(error), linux.reason(error)
 
 
 class Worker:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import email.utils
 import html
-import os
 import socket
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +13,7 @@ from urllib.parse import parse_qs
 
 from aiohttp import web
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import peer_of
@@ -79,7 +79,7 @@ async def _run_script(ctx: ContainerContext, query: str, roles: tuple[str, str])
         if isinstance(error, socket.gaierror):
             cause = f"php_network_getaddresses: getaddrinfo failed: {error.strerror}"
         else:
-            cause = os.strerror(error.errno) if error.errno else "Connection timed out"
+            cause = linux.reason(error) if linux.errno_of(error) else "Connection timed out"
         return _fatal("Connection\\ConnectionException", f"{cause} [tcp://{host}:{PORT}]")
     finally:
         if client is not None:

@@ -10,6 +10,7 @@ import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.net.addr import bracketed, join_host_port, without_port
 from podwire.emulator.userland.images.httpd.core.config import ROOT, load
@@ -254,7 +255,8 @@ class _Httpd:
             await service.listen(listens, ipv6_only=ipv6_only)
         except OSError as error:
             self._ctx.print_error(
-                f"({error.errno}){error.strerror}: AH00072: make_sock: could not bind to address "
+                f"({linux.errno_of(error)}){error.strerror}: AH00072: make_sock: "
+                "could not bind to address "
                 f"{error.filename}\nno listening sockets available, shutting down\n"
                 "AH00015: Unable to open logs"
             )

@@ -10,6 +10,7 @@ import fnmatch
 import posixpath
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -178,7 +179,7 @@ class Reader:
         try:
             text = self._files.read(path).decode("utf-8", "surrogateescape")
         except OSError as error:
-            found = f'open() "{path}" failed ({error.errno}: {error.strerror})'
+            found = f'open() "{path}" failed ({linux.errno_of(error)}: {error.strerror})'
             raise by.error(found) if by else ConfigError(found) from None
         self.texts[path] = text
         if self._depth >= MAX_INCLUDE_DEPTH:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.language.tokens import ScriptSyntaxError
 
@@ -47,7 +47,7 @@ def report_redirection(ctx: ShellContext, error: RedirectionError) -> None:
     if ctx.shell == "bash" and ctx.style != "busybox":
         ctx.complain(f"{error.name}: {why}")
         return
-    if error.error.errno in (errno.ENOENT, errno.ENOTDIR):
+    if linux.errno_of(error.error) in (linux.ENOENT, linux.ENOTDIR):
         why = "No such file" if error.reads else "Directory nonexistent"
         if ctx.style == "busybox":
             why = "no such file" if error.reads else "nonexistent directory"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import signal
 from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.language import pipelines
@@ -277,7 +277,7 @@ class Interpreter:
             name = state.signals.pop(0)
             action = state.traps.get(name)
             if action is None:
-                raise ShellExitError(128 + signal.Signals[f"SIG{name}"])
+                raise ShellExitError(128 + linux.SIGNALS[name])
             status = ctx.status
             await self.run_lines(action)
             ctx.status = status

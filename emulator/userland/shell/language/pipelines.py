@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import Pipe
@@ -124,7 +124,7 @@ async def until_interrupted(shell: Interpreter, work: Awaitable[object]) -> int:
         if waiting.done():
             return 0
         name = shell.state.signals[0] if shell.state.signals else "INT"
-        return 128 + signal.Signals[f"SIG{name}"]
+        return 128 + linux.SIGNALS[name]
     finally:
         for task in tasks:
             task.cancel()

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text
-from podwire.emulator.userland.shell.files import file_error
 from podwire.emulator.userland.shell.input import FileReader
 from podwire.emulator.userland.shell.language.errors import report_redirection
 from podwire.emulator.userland.shell.language.tree import HereDocument
@@ -42,7 +40,7 @@ class _FileSink:
             self._files.write(self._path, data, append=True)
         except OSError as error:
             # The command does not know the file's name.
-            raise OSError(error.errno, error.strerror) from None
+            raise linux.error(linux.errno_of(error), error.strerror) from None
 
     async def drain(self) -> None:
         await asyncio.sleep(0)
@@ -53,7 +51,7 @@ class _Closed:
 
     def write(self, data: bytes) -> None:
         if data:
-            raise OSError(errno.EBADF, os.strerror(errno.EBADF))
+            raise linux.error(linux.EBADF)
 
     async def drain(self) -> None:
         await asyncio.sleep(0)
@@ -97,10 +95,10 @@ async def _connect(ctx: ShellContext, path: str) -> _Connection:
     try:
         await asyncio.wait((dial, interrupted), return_when=asyncio.FIRST_COMPLETED)
         if not dial.done():
-            raise file_error(errno.EINTR, path)
+            raise linux.error(linux.EINTR, path=path)
         return _Connection(*dial.result())
     except OSError as error:
-        raise OSError(error.errno, os_error_text(error), path) from None
+        raise linux.error(linux.errno_of(error), os_error_text(error), path=path) from None
     finally:
         dial.cancel()
         interrupted.cancel()
@@ -231,7 +229,7 @@ async def _opened(
 def _open(ctx: ShellContext, state: State, path: str, mode: str) -> ByteSink:
     exists = ctx.files.exists(path)
     if exists and mode == ">" and "C" in state.options and not path.startswith("/dev/"):
-        raise file_error(errno.EEXIST, path)
+        raise linux.error(linux.EEXIST, path=path)
     if not mode.endswith(">>") or not exists:
         ctx.files.write(path, b"")
     return _FileSink(ctx, path)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import errno
 import posixpath
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.commands.files.rm import remove
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.files import file_error
 from podwire.emulator.userland.shell.input import file_parts
 from podwire.emulator.userland.shell.options import Syntax
 
@@ -81,7 +80,7 @@ async def _copy(ctx: ShellContext, source: str, target: str, flags: set[str]) ->
     files = ctx.files
     old, new = posixpath.normpath(source), posixpath.normpath(target)
     if new == old or new.startswith(f"{old}/"):
-        raise file_error(errno.EINVAL, source)
+        raise linux.error(linux.EINVAL, path=source)
     if files.is_dir(source):
         if not files.is_dir(target):
             files.make_dir(target)

@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -125,10 +126,10 @@ async def ab(ctx: ShellContext, argv: list[str]) -> int:
             group.create_task(_work(ctx, run, shows=many), name=f"ab.{number}")
     took_s = ctx.clock.monotonic() - began
     if run.error is not None:
-        ctx.err(f"apr_socket_recv: {os_error_text(run.error)} ({run.error.errno})\n")
+        ctx.err(f"apr_socket_recv: {os_error_text(run.error)} ({linux.errno_of(run.error)})\n")
         if run.times:
             ctx.out(f"Total of {len(run.times)} requests completed\n")
-        return run.error.errno or 1
+        return linux.errno_of(run.error) or 1
     if many:
         ctx.err(f"Finished {len(run.times)} requests\n")
     else:
@@ -212,9 +213,9 @@ async def _work(ctx: ShellContext, run: _Run, *, shows: bool) -> None:
             except OSError as error:  # a TimeoutError is one, too
                 exchange = None
                 if "r" not in run.flags:
-                    number = error.errno or 70007
-                    run.error = OSError(number, os_error_text(error) if error.errno else
-                                        "The timeout specified has expired")  # fmt: skip
+                    number = linux.errno_of(error)
+                    text = os_error_text(error) if number else "The timeout specified has expired"
+                    run.error = linux.error(number or 70007, text)
                     return
                 run.failed["Receive"] += 1
                 run.times.append(_Times(0, 0, 0))

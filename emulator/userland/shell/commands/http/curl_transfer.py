@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import errno
 import posixpath
 import ssl
 import zlib
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urljoin
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
 from podwire.emulator.userland.shell.commands.http.curl_body import (
@@ -197,7 +197,7 @@ async def _send_and_receive(
             18, f"transfer closed with {error.missing} bytes remaining to read"
         ) from None
     except OSError as error:
-        if isinstance(error, BrokenPipeError) or error.errno == errno.EPIPE:
+        if isinstance(error, BrokenPipeError) or linux.errno_of(error) == linux.EPIPE:
             raise
         raise CurlError(56, f"Recv failure: {os_error_text(error)}") from None
 
@@ -281,9 +281,11 @@ async def _connect(
     except OSError as error:
         if isinstance(error, TimeoutError) and limit.expired():
             raise failed(28, "Timeout was reached") from None
-        code = 28 if error.errno == errno.ETIMEDOUT else 7
+        code = 28 if linux.errno_of(error) == linux.ETIMEDOUT else 7
         raise failed(
-            code, "Couldn't connect to server", is_refused=error.errno == errno.ECONNREFUSED
+            code,
+            "Couldn't connect to server",
+            is_refused=linux.errno_of(error) == linux.ECONNREFUSED,
         ) from None
     if url.scheme == "https":
         transfer.handshake_s = elapsed_s(ctx, transfer)

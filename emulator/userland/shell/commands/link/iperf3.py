@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import itertools
 import json
 import re
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import unmapped_host
 from podwire.emulator.net.aio.stack_transport import endpoint_of
 from podwire.emulator.net.stack.sock.udp import MAX_PAYLOAD
@@ -282,8 +282,8 @@ async def _open_stream(control: _Control, cookie: bytes, udp: bool) -> Stream:
     sock.send(_UDP_HELLO)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(answered.wait(), STEP_TIMEOUT_S)
-    if number := (sock.take_error() if answered.is_set() else errno.EAGAIN):
-        raise _TestError(f"unable to read from stream socket: {os_error_text(OSError(number, ''))}")
+    if number := (sock.take_error() if answered.is_set() else linux.EAGAIN):
+        raise _TestError(f"unable to read from stream socket: {linux.strerror(number)}")
     return stream
 
 
@@ -359,7 +359,7 @@ class _Server:
                 else:
                     streams = await self._tcp_streams(control, settings.parallel, cookie)
         except OSError as error:
-            reason = "Connection timed out" if error.errno is None else os_error_text(error)
+            reason = os_error_text(error) if linux.errno_of(error) else "Connection timed out"
             raise _TestError(f"unable to accept stream connection from client: {reason}") from None
         self._is_busy = True
         control.announce(_START, _RUNNING)

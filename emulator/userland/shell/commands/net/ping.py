@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import (
     IP_MAX,
@@ -231,7 +231,7 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
     try:
         opened = ctx.network.open_ping(str(source) if source.ip else "")
     except OSError as error:
-        if error.errno != errno.EACCES:
+        if linux.errno_of(error) != linux.EACCES:
             call = "bind icmp socket" if target.ip > IP_MAX else "bind"
             ctx.err(f"ping: {call}: {os_error_text(error)}\n")
         elif busybox:
@@ -377,7 +377,7 @@ class _Session:
             self._header()
             self._ctx.err(f"ping: sendto: {text}\n")
             return 1
-        if error.errno == errno.EACCES and self._target.ip <= IP_MAX:
+        if linux.errno_of(error) == linux.EACCES and self._target.ip <= IP_MAX:
             self._ctx.err(_NOT_PERMITTED)
         else:
             self._ctx.err(f"ping: connect: {text}\n")

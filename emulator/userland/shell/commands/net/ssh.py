@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import socket
 from dataclasses import replace
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.addr import join_host_port
@@ -121,7 +121,7 @@ class _Connector:
             async with asyncio.timeout(self._connect_s):
                 reader, writer = await network.open_connection(self._host, self._port)
         except TimeoutError:
-            raise TimeoutError(errno.ETIMEDOUT, "Connection timed out") from None
+            raise linux.error(linux.ETIMEDOUT) from None
         if isinstance(writer.transport, StackTransport):
             writer.transport.keep_alive()  # TCPKeepAlive, with the times of the sysctls
         writer.write(BANNER)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import errno
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
 from podwire.emulator.userland.shell.proc_sys import (
@@ -101,7 +101,7 @@ class _Run:
         try:
             set_or_warn(ctx.ns, name, value, None if ctx.warn is None else warnings.append)
         except SysctlError as error:
-            if not may_fail or error.errno == errno.ENOTSUP:
+            if not may_fail or linux.errno_of(error) == linux.ENOTSUP:
                 self._reject("setting", name, error)
             return
         if warnings and ctx.warn is not None:
@@ -132,7 +132,7 @@ class _Run:
             self._ctx.out(f"{value}\n" if "n" in self._args else f"{shown} = {value}\n")
 
     def _reject(self, verb: str, name: str, error: SysctlError) -> None:
-        if error.errno != errno.ENOENT:
+        if linux.errno_of(error) != linux.ENOENT:
             self._fail(f'{verb} key "{name}": {error.strerror}')
         elif "e" not in self._args:
             self._fail(f"cannot stat /proc/sys/{sysctl_path(name)}: {error.strerror}")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 import itertools
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import ip_version
 from podwire.emulator.net.stack.packet import IcmpError
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
@@ -96,7 +96,7 @@ class _Path:
                 return await self._prober.probe(ttl, next(self._ports) & 0xFFFF, self.mtu)
             except PacketTooLongError as error:
                 if not self._headers < error.mtu < self.mtu:
-                    raise OSError(errno.EMSGSIZE, "Message too long") from None
+                    raise linux.error(linux.EMSGSIZE) from None
                 self.mtu = error.mtu
                 # Only IPv6 returns the probe, with its time, along with a local error.
                 elapsed = f"{0:7.3f}ms " if self._version == 6 else ""

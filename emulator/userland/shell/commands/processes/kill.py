@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import signal
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.options import OptionError
 
@@ -14,7 +14,7 @@ def signal_name(word: str) -> str | None:
     name = word.upper().removeprefix("SIG")
     if name in ("0", "EXIT"):
         return "EXIT"
-    names = {str(each.value): each.name[3:] for each in signal.Signals}
+    names = {str(number): each for each, number in linux.SIGNALS.items()}
     return names.get(name, name if name in names.values() else None)
 
 
@@ -24,7 +24,7 @@ def _translated(word: str) -> str:
     name = signal_name(word if number is None else str(number % 128))
     if name is None or name == "EXIT":
         raise OptionError(f"unknown signal name {word}")
-    return str(signal.Signals[f"SIG{name}"].value) if number is None else name
+    return str(linux.SIGNALS[name]) if number is None else name
 
 
 async def kill(ctx: ShellContext, argv: list[str]) -> int:
@@ -32,7 +32,7 @@ async def kill(ctx: ShellContext, argv: list[str]) -> int:
     words = list(argv[1:])
     wanted: str | None = "TERM"
     if words[:1] == ["-l"]:
-        lines = [f"{each.value:2}) {each.name[3:]}" for each in signal.Signals]
+        lines = [f"{number:2}) {name}" for name, number in linux.SIGNALS.items()]
         ctx.out("".join(f"{line}\n" for line in [*map(_translated, words[1:])] or lines))
         return 0
     if words[:1] == ["-s"] and len(words) > 1:

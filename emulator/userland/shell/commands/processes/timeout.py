@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 from dataclasses import replace
 from typing import Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.commands.processes.sleep import parse_interval
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -64,7 +64,7 @@ async def timeout(ctx: ShellContext, argv: list[str]) -> int:
         if not expired:
             raise
         name = "KILL" if name == "INT" else name
-        status = 128 + signal.Signals[f"SIG{name}"]
+        status = 128 + linux.SIGNALS[name]
     finally:
         forwarder.cancel()
         if timer is not None:

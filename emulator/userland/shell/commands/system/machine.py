@@ -6,10 +6,11 @@ import contextlib
 import datetime
 import os
 import posixpath
-from pathlib import Path
+import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
@@ -79,7 +80,9 @@ def _uptime(ctx: ShellContext, flags: set[str]) -> str:
         return f"up {', '.join(parts) or '0 minutes'}\n"
     up = f"{hours}:{minutes:02}" if hours else f"{minutes} min"
     # As in a container, the load is the host's.
-    load = ", ".join(f"{each:.2f}" for each in os.getloadavg())
+    load = "unknown"
+    if sys.platform != "emscripten":
+        load = ", ".join(f"{each:.2f}" for each in os.getloadavg())
     return f" {now:%H:%M:%S} up {up},  0 users,  load average: {load}\n"
 
 
@@ -89,15 +92,6 @@ def _shown(kib: int, flags: set[str]) -> str:
     if "b" in flags:
         return str(kib * 1024)
     return str(kib // (1024**2 if "g" in flags else 1024 if "m" in flags else 1))
-
-
-def _resident_kib() -> int:
-    """Return the memory of the node's process, which also runs its pods."""
-    try:
-        pages = int(Path("/proc/self/statm").read_text().split()[1])
-    except OSError:
-        return 0
-    return pages * os.sysconf("SC_PAGE_SIZE") // 1024
 
 
 def _file_sizes_kib(ctx: ShellContext, path: str) -> Iterator[int]:
@@ -113,7 +107,9 @@ def _file_sizes_kib(ctx: ShellContext, path: str) -> Iterator[int]:
 
 
 def _memory(flags: set[str]) -> str:
-    used = min(_resident_kib(), MEMORY_KIB)
+    # The node's process also runs its pods.
+    if not (used := min(resident_bytes() // 1024, MEMORY_KIB)):
+        raise OptionError(UNMEASURED)
     free = MEMORY_KIB - used
     caches = ("buffers", "cache") if "w" in flags else ("buff/cache",)
     row = [_shown(each, flags) for each in (MEMORY_KIB, used, free, 0, *[0] * len(caches), free)]

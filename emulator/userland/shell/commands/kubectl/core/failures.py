@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import errno
 from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base import linux
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
 _REASONS: Final = {
-    errno.EHOSTUNREACH: "connect: no route to host",
-    errno.ENETUNREACH: "connect: network is unreachable",
-    errno.ECONNRESET: "read: connection reset by peer",
+    linux.EHOSTUNREACH: "connect: no route to host",
+    linux.ENETUNREACH: "connect: network is unreachable",
+    linux.ECONNRESET: "read: connection reset by peer",
 }
 
 
@@ -36,12 +37,12 @@ def describe_api_error(error: ApiError, doing: str = "") -> str:
 def describe_silence(error: ApiUnreachableError, server: str) -> str:
     """The line for a server that does not answer; ``server`` is its URL."""
     address = server.partition("://")[2].rstrip("/")
-    if error.errno == errno.ECONNREFUSED:
+    if linux.errno_of(error) == linux.ECONNREFUSED:
         return (
             f"The connection to the server {address} was refused - did you specify the right host "
             "or port?\n"
         )
-    if error.errno is None and "ertificate" in str(error):
+    if not linux.errno_of(error) and "ertificate" in str(error):
         return f"Unable to connect to the server: {error}\n"
-    reason = _REASONS.get(error.errno or 0, "i/o timeout")
+    reason = _REASONS.get(linux.errno_of(error), "i/o timeout")
     return f"Unable to connect to the server: dial tcp {address}: {reason}\n"
