@@ -11,7 +11,7 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-chart thorough unit \
+.PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage torture judge conformance clients \
@@ -43,7 +43,7 @@ STEPS = $(MAKE) --no-print-directory --keep-going
 CONCURRENT_STEPS = $(STEPS) --jobs --output-sync=target
 HYPOTHESIS_PROFILE ?= brief
 PYTEST = $(BIN)/python -m pytest --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE)
-CPUS = $(shell nproc)
+CPUS = $(shell nproc 2>/dev/null || sysctl -n hw.ncpu)
 # $(call workers,N): the tests of a file share a cluster, so they stay on one worker.  A worker that
 # dies fails the run and is not replaced, because xdist would run its last test again.
 workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loadscope-reorder \
@@ -117,6 +117,13 @@ test-compose: setup
 # The pytest plugin with the oldest Python and the lowest declared versions of the dependencies.
 test-lowest: setup
 	PATH="$(abspath $(BIN)):$$PATH" tests/lowest/run
+
+# Virtual time on macOS.  On Linux, tests/support/macos imitates it.
+MACOS_PATHS = tests/sim tests/unit/base/test_linux.py tests/unit/net/stack tests/unit/userland \
+  $(addprefix tests/e2e/testing/test_,determinism.py fault_search.py served_*.py virtual_plugin.py)
+test-macos: setup
+	PYTHONPATH="$(abspath tests/support/macos/startup)" $(PYTEST) -p tests.support.macos.linux_only \
+	  $(call workers,$(CPUS)) -m "not serial" $(MACOS_PATHS)
 
 # Four times the random examples: before a release, and after changes to the lower layers.
 thorough: setup

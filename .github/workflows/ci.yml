@@ -36,3 +36,20 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
+
+  # Virtual time only.  The locked google-re2 has no wheels for older versions of macOS.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - name: Install as a user does, and verify the lessons
+        working-directory: ${{ runner.temp }}
+        run: |
+          python -m venv user
+          user/bin/pip install "$GITHUB_WORKSPACE"
+          user/bin/podwire learn verify
+      - run: make test-macos

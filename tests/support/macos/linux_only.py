@@ -1,0 +1,33 @@
+"""A pytest plugin for ``make test-macos``, which leaves out the tests that need Linux."""
+
+from __future__ import annotations
+
+import fnmatch
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from podwire.emulator.base.real_time import NEEDS_LINUX
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+# Patterns of tests, each with the facility that it needs.
+FACILITIES: Final[dict[str, str]] = {}
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for pattern, facility in FACILITIES.items():
+        if fnmatch.fnmatchcase(item.nodeid, f"*{pattern}*"):
+            pytest.skip(f"needs {facility}")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Skip a test whose cluster in real time was rejected."""
+    report = yield
+    if report.failed and call.excinfo is not None and NEEDS_LINUX in str(call.excinfo.value):
+        report.outcome, report.longrepr = "skipped", (str(item.path), 0, "needs real time")
+    return report
