@@ -36,6 +36,7 @@ async def run_shells(
     machines: Simulated,
     terminal: Terminal,
     edit: Callable[[str, str, bytes | None], Awaitable[bytes | None]],
+    on_prompt: Callable[[], None],
 ) -> None:
     """Run one shell after another until cancelled, each on the first node that works."""
     extra = {
@@ -46,6 +47,7 @@ async def run_shells(
 
     async def request_line(prompt: str) -> None:
         nonlocal host
+        on_prompt()
         working = machines.working_nodes()
         if working and host not in working:
             terminal.write(f"{host.name} has failed; continuing on {working[0].name}\n".encode())

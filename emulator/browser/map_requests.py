@@ -12,6 +12,7 @@ from podwire.agents.apiserver.dashboard.live_map import next_line
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.browser.commands import run_podwire
 from podwire.emulator.kube.apimachinery.status import no_such_path
+from podwire.emulator.map.core.pace import Rationing
 from podwire.emulator.map.source import FrameSource
 from podwire.emulator.ui.actions import result_of
 from podwire.emulator.ui.commands import action_arguments
@@ -35,6 +36,7 @@ class MapRequests:
         source = FrameSource(name, api, machines.status, machines.transport, clock, can_act=True)
         self._routes = MapRoutes(source, self._trace)
         self.live = source.live
+        self.live.rationing = Rationing()
 
     async def serve(self, request: dict[str, Any], send: Callable[..., None]) -> None:
         """Send the ``response`` and its ``chunk``s."""

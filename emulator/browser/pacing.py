@@ -39,11 +39,6 @@ class Pacer:
         self._horizon_s = self._slice_end = self._delay_s = 0.0
         self._hurries = self._busy_iterations = 0
 
-    @property
-    def is_hurrying(self) -> bool:
-        """Whether the clock ignores the wall clock."""
-        return self._hurries > 0
-
     @contextlib.contextmanager
     def hurry(self) -> Generator[None]:
         """Run as fast as possible during this block."""

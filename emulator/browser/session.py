@@ -26,10 +26,6 @@ if TYPE_CHECKING:
 IDLE_BATCH_S: Final = 0.2
 ACTIVE_BATCH_S: Final = 0.01
 ACTIVE_S: Final = 2.0
-# The map polls at its usual rate for this long after an action, and otherwise rarely.
-WATCHFUL_S: Final = 8.0
-IDLE_MAP_INTERVAL_S: Final = 3.0
-HURRIED_MAP_INTERVAL_S: Final = 15.0
 # Leaves the page responsive during 'yes'.
 OUTPUT_CHARS_PER_S: Final = 200_000
 MAX_DELAY_S: Final = 1.0
@@ -69,10 +65,6 @@ class Session:
         if self._has_news:
             self._has_news, self._active_at = False, now_s
         idle_s = now_s - self._active_at
-        map_interval_s = IDLE_MAP_INTERVAL_S if idle_s > WATCHFUL_S else 0.0
-        workspace.slow_map(
-            HURRIED_MAP_INTERVAL_S if workspace.pacer.is_hurrying else map_interval_s
-        )
         if delay_s := workspace.pacer.advance(now_s):
             delay_s = max(delay_s, IDLE_BATCH_S if idle_s > ACTIVE_S else ACTIVE_BATCH_S)
         if workspace.seconds != self._seconds and workspace.seconds is not None:

@@ -21,12 +21,13 @@ from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Callable, Coroutine, Generator
 
     from podwire.emulator.browser.pacing import Pacer
 
 PLAYGROUND_NODES: Final = 3
 SKIP_S: Final = 60.0
+HURRIED_MAP_INTERVAL_S: Final = 20.0
 # Checks, skips and requests in progress; the page has a few.
 MAX_TASKS: Final = 64
 GREETING: Final = """This is a shell on {nodes[0]}, one of {count} nodes with {network}. Try:
@@ -41,6 +42,8 @@ GREETING: Final = """This is a shell on {nodes[0]}, one of {count} nodes with {n
 class Workspace:
     """Everything that a ``start`` message creates; ``send(type, **fields)`` reaches the page."""
 
+    _map: MapRequests  # once the cluster is ready
+
     def __init__(self, pacer: Pacer, send: Callable[..., None], start: dict[str, Any]) -> None:
         self.pacer, self.terminal = pacer, Terminal()
         self._send, self._start = send, start
@@ -48,7 +51,6 @@ class Workspace:
         self._ready, self._ready_at = asyncio.Event(), 0.0
         self._exercise: Exercise | None = None
         self._objects: dict[str, str] = {}
-        self._map: MapRequests | None = None
         self._tasks: dict[object, asyncio.Task[None]] = {}
         self._edited: asyncio.Future[str | None] | None = None
         self._main = pacer.loop.create_task(self._run(), name="workspace")
@@ -61,13 +63,6 @@ class Workspace:
     def receive(self, message: dict[str, Any]) -> None:
         """Handle a message when the loop runs next."""
         self.pacer.loop.call_soon(self._handle, message)
-
-    def slow_map(self, interval_s: float) -> None:
-        """Set the minimum time between the map's polls."""
-        if self._map is not None:
-            if interval_s < self._map.live.min_interval_s:
-                self._map.live.refresh()
-            self._map.live.min_interval_s = interval_s
 
     def close(self) -> None:
         """Stop the cluster and close its loop."""
@@ -83,7 +78,7 @@ class Workspace:
                 self._send("ready")
                 self._ready_at = self.pacer.loop.time()
                 self._ready.set()
-                await run_shells(machines, self.terminal, self._edit)
+                await run_shells(machines, self.terminal, self._edit, self._map.live.refresh)
         except Exception as error:
             self._send("failed", text=_describe(error))
 
@@ -155,18 +150,22 @@ class Workspace:
         send = functools.partial(self._send, id=message["id"])
 
         async def serve() -> None:
-            assert self._map is not None
             if len(self._tasks) > MAX_TASKS:
                 return send("response", status=429)
             return await self._map.serve(message, send)
 
         self._spawn(("request", message["id"]), serve).add_done_callback(lambda _: send("end"))
 
+    @contextlib.contextmanager
+    def _fast_forward(self) -> Generator[None]:
+        with self.pacer.hurry(), self._map.live.fast_forward(HURRIED_MAP_INTERVAL_S):
+            yield
+
     async def _check(self) -> None:
         try:
             if self._exercise is None:
                 raise UsageError("the playground has no checks; choose a lesson")
-            with self.pacer.hurry():
+            with self._fast_forward():
                 results, lost = await self._exercise.review(self._objects)
         except Exception as error:
             return self._send("checked", solved=False, text=_describe(error))
@@ -177,7 +176,7 @@ class Workspace:
         return self._send("checked", solved=not unmet(results), text="\n".join(lines))
 
     async def _skip(self) -> None:
-        with self.pacer.hurry():
+        with self._fast_forward():
             await asyncio.sleep(SKIP_S)
         self._send("skipped")
 

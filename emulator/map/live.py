@@ -14,13 +14,14 @@ from podwire.emulator.map.core.frame import frame_of
 from podwire.emulator.map.poller import Poller
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.map.core.actions import Json
     from podwire.emulator.map.core.frame import Observation, Overlay
+    from podwire.emulator.map.core.pace import Rationing
     from podwire.emulator.map.core.snapshot import Snapshot, View
 
 # A page closes its stream and opens another to change its view; the poller outlasts that.
@@ -50,8 +51,10 @@ class LiveMap:
         self._newest: Observation | None = None
         self._refresh = asyncio.Event()
         self._left_at = 0.0
-        # In virtual time, polls seem to cost nothing, so the owner limits their rate.
-        self.min_interval_s = 0.0
+        # For a cluster whose virtual time follows the wall clock; set it before the first viewer.
+        self.rationing: Rationing | None = None
+        self._min_interval_s = 0.0
+        self._jumps = 0
 
     async def frames(
         self, view: View, overlay: Overlay | None = None
@@ -68,8 +71,8 @@ class LiveMap:
                 await asyncio.sleep(0)  # the loop's time may be cached
                 if self._poller is not None:
                     self._poller.add_cost(loop.time() - started)
-                if frame != last:
-                    last = frame
+                if (frame, self._jumps) != last:
+                    last = frame, self._jumps
                     yield {**frame, "can_act": self._can_act, "now": self._clock()}
 
     async def snapshot(self) -> Snapshot:
@@ -83,6 +86,19 @@ class LiveMap:
     def refresh(self) -> None:
         """Poll without waiting for the interval, for example after an action."""
         self._refresh.set()
+        if self.rationing:
+            self.rationing.wake()
+
+    @contextlib.contextmanager
+    def fast_forward(self, interval_s: float) -> Generator[None]:
+        """Poll rarely while virtual time races; then send a frame with the new time."""
+        self._min_interval_s += interval_s
+        try:
+            yield
+        finally:
+            self._min_interval_s -= interval_s
+            self._jumps += 1
+            self.refresh()
 
     async def aclose(self) -> None:
         """Stop polling; the streams of the remaining viewers end."""
@@ -126,7 +142,13 @@ class LiveMap:
         try:
             async with asyncio.TaskGroup() as group:
                 self._poller = Poller(
-                    self._api, self._status, self._transport, group, self._events, self._clock
+                    self._api,
+                    self._status,
+                    self._transport,
+                    group,
+                    self._events,
+                    self._clock,
+                    self.rationing,
                 )
                 await self._poll_for_viewers(self._poller)
                 # A viewer that arrives from now on starts another task.
@@ -145,5 +167,5 @@ class LiveMap:
             self._refresh.clear()
             self._newest = await poller.poll(set(self._viewers.values()))
             self._wake()
-            interval_s = max(self._newest.interval_s, self.min_interval_s)
+            interval_s = max(self._newest.interval_s, self._min_interval_s)
             await poller.pause(started, interval_s, self._refresh)

@@ -29,6 +29,8 @@ class WatchedOutcomes:
         self._transport = transport
         self._next: asyncio.Queue[tuple[Evidence, ClusterStatus]] = asyncio.Queue(1)
         self.findings: list[Finding] = []
+        # The last round had a finding for the first time.
+        self.is_unconfirmed = False
 
     def offer(self, evidence: Evidence, status: ClusterStatus) -> None:
         """Make this the evidence of the next round."""
@@ -50,5 +52,6 @@ class WatchedOutcomes:
             # The nodes can have changed since the evidence was read.
             self.findings = [new[key] for key in new if key in earlier and key not in checked]
             earlier = {*new.keys() - checked}
+            self.is_unconfirmed = len(earlier) > len(self.findings)
             pause_s = min(MAX_PAUSE_S, (clock() - started) / TIME_SHARE)
             await asyncio.sleep(pause_s if earlier else max(pause_s, HEALTHY_PAUSE_S))

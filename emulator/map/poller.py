@@ -54,9 +54,10 @@ class Poller:
         group: asyncio.TaskGroup,
         events: EventLog,
         clock: Callable[[], float],
+        rationing: pace.Rationing | None,
     ) -> None:
         self._fetch_status, self._transport, self._group = status, transport, group
-        self._events, self._clock = events, clock
+        self._events, self._clock, self._rationing = events, clock, rationing
         self._objects = WatchedObjects(api, self._object_changed)
         self._outcomes = WatchedOutcomes(transport)
         self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
@@ -92,6 +93,8 @@ class Poller:
             self._group.create_task(self._outcomes.run(), name="map.outcomes")
             self._group.create_task(self._sweep(), name="map.sweep")
             self._group.create_task(self._review_dns(), name="map.dns")
+        if self._rationing and status.get("topology") != self._topology:
+            self._rationing.changed()
         self._topology = status.get("topology")
         self._follow(status)
         count = len(self._machines)
@@ -106,6 +109,8 @@ class Poller:
             if not why_down(status["controlplane"]):
                 awaited.append(self._objects.has_result)
         await _all_set(awaited, patience_s)
+        if self._rationing:
+            self._rationing.polled(has_news=self._news.is_set())
         self._news.clear()
         if any(each.has_changed and not each.is_asked for each, _ in self._machines.values()):
             self._news.set()
@@ -160,6 +165,8 @@ class Poller:
         earlier: dict[str, DnsReview] = {}
         while True:
             await asyncio.sleep(pause_s)
+            if self._rationing and not self._rationing.take_review(earlier != self._dns_reviews):
+                continue
             if self._status and (last := self._events.last) and not last.evidence.api_error:
                 started = clock()
                 found = await dns_reviews(last.evidence, self._status, self._transport)
@@ -175,6 +182,11 @@ class Poller:
         now, end = loop.time(), started + interval_s
         if not self._is_large:
             await _all_set([refresh], end - now)
+            if self._rationing and self._rationing.is_quiet:
+                while loop.time() < started + pace.QUIET_INTERVAL_S and not refresh.is_set():
+                    if self._news.is_set():
+                        break
+                    await _all_set([refresh], interval_s)
             return
         if self._is_unconfirmed:
             end = min(end, started + pace.CONFIRM_AFTER_S)
@@ -288,7 +300,8 @@ class Poller:
         self._is_unconfirmed, self._silent = len(findings) < len(found), set(evidence.silent)
         # A large cluster's states are too old and too brief for following flows.
         if not self._is_large:
-            self._outcomes.offer(current, status)
+            if not self._rationing or self._rationing.take_round(self._outcomes.is_unconfirmed):
+                self._outcomes.offer(current, status)
             findings = outcomes.joined(findings, self._outcomes.findings)
         reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
         offset = now - asyncio.get_running_loop().time()

@@ -31,6 +31,57 @@ CHANGES_PERIOD_S: Final = 8.0
 # The time until a finding that may be transient is checked again.
 CONFIRM_AFTER_S: Final = 0.25
 MAX_TRAFFIC_INTERVAL_S: Final = 5.0
+# With ``Rationing``: the interval after so many polls without news, and the most polls between two
+# rounds of following flows.
+QUIET_INTERVAL_S: Final = 4.0
+QUIET_POLLS: Final = 2
+MAX_POLLS_PER_ROUND: Final = 30
+# CoreDNS reloads its configuration without news.
+MAX_POLLS_PER_REVIEW: Final = 8
+
+
+class Rationing:
+    """Limits the work by changes, for virtual time, in which its cost cannot be measured."""
+
+    def __init__(self) -> None:
+        self._quiet_polls = self._polls_since_round = self._polls_since_review = 0
+        self._has_changed = True
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether the next poll can wait for news."""
+        return self._quiet_polls >= QUIET_POLLS
+
+    def changed(self) -> None:
+        """Record a change of the cluster."""
+        self._has_changed, self._quiet_polls = True, 0
+
+    def wake(self) -> None:
+        """Poll at the usual rate again, for example to see the traffic of a command."""
+        self._quiet_polls = 0
+
+    def polled(self, *, has_news: bool) -> None:
+        """Record a poll, and whether the cluster has changed since the previous one."""
+        self._polls_since_round += 1
+        self._polls_since_review += 1
+        self._quiet_polls += 1
+        if has_news:
+            self.changed()
+
+    def take_round(self, is_unconfirmed: bool) -> bool:
+        """Return whether to follow the flows now: once the changes have settled."""
+        is_settled = self._has_changed and self.is_quiet
+        if is_due := is_settled or is_unconfirmed or self._polls_since_round >= MAX_POLLS_PER_ROUND:
+            self._polls_since_round, self._polls_since_review = 0, MAX_POLLS_PER_REVIEW
+            self._has_changed &= not is_settled
+            self._quiet_polls = QUIET_POLLS - 1  # the next poll shows the round's findings
+        return is_due
+
+    def take_review(self, is_unconfirmed: bool) -> bool:
+        """Return whether to review cluster DNS now: after each round, and in between."""
+        if is_due := is_unconfirmed or self._polls_since_review >= MAX_POLLS_PER_REVIEW:
+            self._polls_since_review = 0
+        return is_due
 
 
 def responses_s(machines: int, asked: int | None = None) -> float:
