@@ -74,8 +74,9 @@ hints:
     podwire exec node-0 -- ping -c 1 node-1
     podwire exec node-1 -- curl -sS -m 2 http://10.3.0.80
 - |
-  Watch node-1 while you repeat the request in a second terminal. Do the wrapped
+  Watch node-1 while you repeat the request in the background. Do the wrapped
   packets arrive, on which port, and do they come out of the tunnel?
+    kubectl exec client -- curl -s -m 10 http://10.3.0.80 &
     podwire exec node-1 -- tcpdump -n -c 2 -i eth0 udp
     podwire exec node-1 -- ip -s link show flannel.1
 - |

@@ -78,6 +78,7 @@ hints:
 - |
   Watch the bridge while you repeat the IPv6 request. Does web answer node-1? Which
   protocol carries these messages?
+    kubectl exec client -- curl -6 -s -m 10 http://web &
     podwire exec node-1 -- tcpdump -c 6 -ni cni0 ip6
 - |
   tcpdump sees a packet before the firewall does. Compare the counters:

@@ -144,7 +144,10 @@ hints:
 - |
   A 500 for /pay means an invalid backend. A ReferenceGrant in payments must name the
   kind and namespace of the route under "from", and the Service under "to".
-    kubectl explain referencegrant.spec
+  Its apiVersion is gateway.networking.k8s.io/v1beta1. Both fields are lists in its spec,
+  of {group, kind, namespace} and of {group, kind, name}. The group of an HTTPRoute is
+  gateway.networking.k8s.io, and that of a Service is "".
+    kubectl get services,referencegrants -n payments
 - |
   Let Podwire follow a request and examine the cluster:
     podwire trace client httproute/shop
