@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.browser.pacing import Pacer
 from podwire.emulator.browser.workspace import Workspace
+from podwire.emulator.net.aio.stack_http import forget_applications
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,6 +84,7 @@ class Session:
         if self._workspace is not None:
             self._workspace.close()
             self._workspace = self._seconds = None
+            forget_applications()
             gc.collect()
 
     def _send(self, kind: str, **fields: object) -> None:

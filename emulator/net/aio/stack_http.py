@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web
+from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web, web_app
 from aiohttp.client_exceptions import ClientConnectorCertificateError, ClientConnectorDNSError
 from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLError
 from aiohttp.connector import BaseConnector
@@ -318,3 +318,8 @@ def respond_in(request: web.BaseRequest, version: HttpVersion) -> HttpVersion:
     """
     received, request._version = request._version, version
     return received
+
+
+def forget_applications() -> None:
+    """Empty aiohttp's cache of middleware chains, which keeps stopped servers in memory."""
+    web_app._cached_build_middleware.cache_clear()
