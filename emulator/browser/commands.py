@@ -197,7 +197,8 @@ async def _relay(machines: Simulated, ctx: ShellContext, argv: Sequence[str]) ->
         if args.verb == "logs":
             words = ["logs", *["--follow"] * args.follow]
         else:
-            words = ["exec", *(["-it"] if ctx.tty else ["-i"] if ctx.stdin else []), "--", *command]
+            flags = ["-it"] if is_shell and ctx.send_prompt else ["-i"] if ctx.stdin else []
+            words = ["exec", *flags, "--", *command]
         return await run_command(ctx, ["kubectl", *kubectl_arguments(*pod, *words)])
     if args.verb == "logs":
         raise UsageError(

@@ -5,6 +5,7 @@ They run outside the node's simulated host, so that they survive its faults and 
 
 from __future__ import annotations
 
+import asyncio
 import functools
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
@@ -14,7 +15,7 @@ from podwire.emulator.browser.commands import podwire_command
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.userland.shell.commands.kubectl import kubectl
 from podwire.emulator.userland.shell.commands.kubectl.manifests import download_in_cluster
-from podwire.emulator.userland.shell.context import END_OF_INPUT, Pipe
+from podwire.emulator.userland.shell.context import Pipe
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 
 # On the node's disk; unlike ~/.kube/config, it has the API server's address outside the cluster.
 KUBECONFIG: Final = "etc/kubernetes/admin.conf"
+# The map can crash or restart the node while its shell waits at the prompt.
+NODE_CHECK_S: Final = 0.5
 # These verbs listen on the node, where the shell's curl can reach them.
 _LISTENING_VERBS: Final = frozenset(("port-forward", "proxy"))
 
@@ -45,17 +48,17 @@ async def run_shells(
     }
     host = machines.working_nodes()[0]
 
-    async def request_line(prompt: str) -> None:
-        nonlocal host
-        on_prompt()
+    def is_stale() -> bool:
         working = machines.working_nodes()
-        if working and host not in working:
-            terminal.write(f"{host.name} has failed; continuing on {working[0].name}\n".encode())
-            host = working[0]
-        if host.node is node:
-            await terminal.request_line(prompt)
-        else:  # it has also changed after a reboot
-            terminal.stdin.write(f"{END_OF_INPUT}\n".encode())
+        return host.node is not node or (bool(working) and host not in working)
+
+    async def request_line(prompt: str) -> None:
+        on_prompt()
+        if prompt and is_stale():
+            return terminal.end_input()
+        if prompt and not machines.working_nodes():
+            terminal.write(b"all nodes have failed; 'podwire heal' restores them\n")
+        return await terminal.request_line(prompt)
 
     while True:
         node, terminal.stdin = host.node, Pipe()
@@ -70,7 +73,13 @@ async def run_shells(
             tools=host.config.era.tools,
         )
         context.commands = context.commands.with_extra(extra)
-        await run_command(context, ["sh"])
+        shell = asyncio.create_task(run_command(context, ["sh"]), name="terminal.shell")
+        while not (await asyncio.wait([shell], timeout=NODE_CHECK_S))[0]:
+            if terminal.is_at_prompt and is_stale():
+                terminal.end_input()
+        if is_stale():
+            failed, host = host, next(iter(machines.working_nodes()), host)
+            terminal.write(f"lost the shell on {failed.name}; continuing on {host.name}\n".encode())
 
 
 def _write_kubeconfig(host: NodeHost) -> None:

@@ -9,10 +9,12 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.browser.line_editor import ESCAPE_SEQUENCE, KEY, LineEditor, position_after
-from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT, Pipe
+from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
 
 if TYPE_CHECKING:
     from collections.abc import Generator
+
+    from podwire.emulator.userland.shell.context import Pipe
 
 # Keys that no program has read yet; a pasted manifest fits.
 MAX_TYPE_AHEAD_CHARS: Final = 256 * 1024
@@ -31,8 +33,9 @@ class Terminal:
     As with readline, keys are edited only while a program requests a line; others wait.
     """
 
+    stdin: Pipe  # each shell brings a new one
+
     def __init__(self) -> None:
-        self.stdin = Pipe()
         self.interrupt = asyncio.Event()
         self._editor = LineEditor()
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
@@ -71,6 +74,16 @@ class Terminal:
         self._prompt = prompt
         self._read_keys()
 
+    @property
+    def is_at_prompt(self) -> bool:
+        """Whether a shell waits for a line."""
+        return bool(self._prompt)
+
+    def end_input(self) -> None:
+        """Send Ctrl-D to the program that reads; a partial line stays for the next one."""
+        self.write(b"\n" if self._last_line else b"")
+        self._submit(f"{END_OF_INPUT}\n")
+
     @contextlib.contextmanager
     def attached(self) -> Generator[None]:
         """Pass Ctrl-C to a pod's terminal during this block, as long as that responds."""
@@ -106,8 +119,7 @@ class Terminal:
                 self._end_line("", remember=True)
                 self._submit(f"{line}\n")
             elif key == END_OF_INPUT and not line:
-                self._print("\n" if self._last_line else "")
-                self._submit(f"{END_OF_INPUT}\n")
+                self.end_input()
             elif key == "\f":
                 self._pending += self._editor.hide() + _CLEAR_SCREEN + self._last_line
                 self._show_line()
