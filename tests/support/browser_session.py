@@ -38,6 +38,9 @@ class Page:
         if message["type"] == "output":
             self.output += re.sub(rf"{ESCAPE_SEQUENCE}| ?\r(?!\n)|\r", "", message["data"])
 
+    def close(self) -> None:
+        self.session.close()
+
     def send(self, kind: str, **fields: object) -> None:
         self.session.receive(json.dumps({"type": kind, **fields}))
 
