@@ -22,6 +22,26 @@ export async function unpack(stream) {
   return files;
 }
 
+/** Returns the timer of replacements/signal.py. Python polls its interrupt buffer for signals. */
+function intervalTimer(pyodide) {
+  const now = () => performance.now() / 1000;
+  return {
+    set(signal, delay, interval) {
+      let due = now() + delay;
+      const buffer = {
+        get 0() {
+          if (now() < due) return 0;
+          due = interval ? now() + interval : Infinity;
+          return signal;
+        },
+        // Python clears each signal that it has read.
+        set 0(_) {},
+      };
+      pyodide.setInterruptBuffer(delay ? buffer : undefined);
+    },
+  };
+}
+
 /** Returns Pyodide, ready to import Podwire. The caller serves PYODIDE_FILES at `indexURL`. */
 export async function startPython(files, manifest, indexURL) {
   const pyodide = await loadPyodide({
@@ -42,6 +62,7 @@ export async function startPython(files, manifest, indexURL) {
     },
   });
   pyodide.registerJsModule("re2js", { RE2JS });
+  pyodide.registerJsModule("interval_timer", intervalTimer(pyodide));
   pyodide.pyimport("podwire.emulator.browser.boot").boot();
   return pyodide;
 }
