@@ -1,6 +1,7 @@
 // Requests to the Kubernetes API, with the credentials of whoever serves this page.
 
 import { forgetToken, keepToken, token } from "./token.js";
+import { transmit } from "./transport.js";
 
 // This file is at ui/api/ of the API's root, below whatever prefix a proxy has.
 const ROOT = new URL("../../", import.meta.url);
@@ -43,7 +44,7 @@ export async function send(method, path, { body, type, signal, accept = "applica
   if (token()) headers.Authorization = `Bearer ${token()}`;
   let response;
   try {
-    response = await fetch(addressOf(path), { method, headers, body, signal });
+    response = await transmit(addressOf(path), { method, headers, body, signal });
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new ApiError(0, "No connection to the API server.", true);

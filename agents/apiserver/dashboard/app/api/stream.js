@@ -2,6 +2,7 @@
 
 import { addressOf, brokenOff, send } from "./client.js";
 import { token } from "./token.js";
+import { HAS_WEBSOCKETS } from "./transport.js";
 
 // For so long no other WebSocket is tried after the way to the server allowed none.
 const WITHOUT_MS = 60_000;
@@ -16,7 +17,7 @@ let triedAgainAt = 0;
  * response end soon.  Throws ApiError if there is no response.
  */
 export async function stream(path, { signal, brief = "", onOpen = () => {}, onText }) {
-  const isTried = Date.now() >= triedAgainAt;
+  const isTried = HAS_WEBSOCKETS && Date.now() >= triedAgainAt;
   if (isTried && (await overWebSocket(path, signal, onOpen, onText))) return;
   signal.throwIfAborted();
   const response = await send("GET", path + brief, { signal, accept: "*/*" });
