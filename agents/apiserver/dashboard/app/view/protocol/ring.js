@@ -70,9 +70,10 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
     labels: pills,
   };
   const { width, height } = ring;
+  const viewBox = `0 0 ${width} ${height}`;
   return tree(
     "svg",
-    { class: "ring", width, height, role: "group", "aria-label": "Nodes" },
+    { class: "ring", width, height, viewBox, role: "group", "aria-label": "Nodes" },
     ...Object.entries(layers).map(([name, shapes]) => tree("g", { class: name }, ...shapes)),
   );
 }
