@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import CLUSTER_VARIABLE
+from podwire.emulator.base.commands import CLUSTER_VARIABLE, Command
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
@@ -27,13 +28,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="?",
         metavar="LESSON|ACTION",
         help="the name or file of a lesson to start, or an action: show (the task), hint, check, "
-        "solution, restart, stop or verify (default: list the lessons)",
+        "solution, restart, stop, verify or export (default: list the lessons)",
     )
     parser.add_argument(
         "lessons",
         nargs="*",
         metavar="LESSON",
-        help="for verify: the lessons to test in virtual time (default: the built-in ones)",
+        help="for verify: the lessons to test in virtual time (default: the built-in ones); "
+        "for export: the directory for a static site that runs the lessons in a browser, then "
+        "any lesson files to add",
     )
     parser.add_argument(
         "--name",
@@ -43,6 +46,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.what == "export":
+        return _export(args)
     cluster = text.implied_cluster(shell_cluster()) if args.name is None else args.name
     check_cluster_name(cluster)
     if args.what == "verify":
@@ -178,6 +183,21 @@ def _verify(names: tuple[str, ...]) -> int:
             print(f"  FAIL  {error}", flush=True)
             code = 1
     return code
+
+
+def _export(args: argparse.Namespace) -> int:
+    if args.name is not None:
+        raise UsageError("--name does not apply to export, which starts no cluster; omit it")
+    if not (args.lessons and args.lessons[0]):
+        raise UsageError("export needs a directory: podwire learn export DIR [LESSON_FILE ...]")
+    from podwire.emulator.learn.site.export import export
+
+    directory, *files = args.lessons
+    count = export(Path(directory), files, lambda line: print(line, file=sys.stderr, flush=True))
+    serve = Command("python3 -m http.server 8000 --bind 127.0.0.1", (f"--directory={directory}",))
+    print(f"Exported {count} lessons and the playground. Publish the directory, or try it with")
+    print(f"\n  {serve}\n\nand open http://127.0.0.1:8000/")
+    return 0
 
 
 ACTIONS: Final = {

@@ -91,12 +91,15 @@ def test_an_installation_claims_one_name(dist: Path) -> None:
     }
 
 
-def test_the_wheel_includes_the_dashboard(dist: Path) -> None:
+@pytest.mark.parametrize("app", ["agents/apiserver/dashboard/app", "emulator/learn/site/app"])
+def test_the_wheel_includes_the_web_pages(dist: Path, app: str) -> None:
     (wheel,) = dist.glob("*.whl")
-    folder = ROOT / "agents/apiserver/dashboard/app"
+    folder = ROOT / app
     files = {f"podwire/{path.relative_to(ROOT)}" for path in folder.rglob("*.*")}
     assert len(files) > 10
-    assert files <= {*zipfile.ZipFile(wheel).namelist()}
+    names = zipfile.ZipFile(wheel).namelist()
+    assert files <= {*names}
+    assert not [name for name in names if "xterm" in name or name.endswith((".wasm", ".mjs"))]
 
 
 def test_the_source_archive_has_what_the_wheel_is_made_of(dist: Path, tmp_path: Path) -> None:

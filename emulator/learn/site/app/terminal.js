@@ -1,0 +1,59 @@
+// The terminal, which xterm.js draws.
+
+import { h } from "./map/view/elements.js";
+// @ts-expect-error The export adds this file.
+import { FitAddon } from "./xterm/addon-fit.js";
+// @ts-expect-error The export adds this file.
+import { Terminal } from "./xterm/xterm.js";
+
+const SCROLLBACK_LINES = 5000;
+// Ctrl+K and Ctrl+U.
+const ERASE_LINE = "\x0b\x15";
+
+/**
+ * @param {(data: string) => void} onInput
+ * @param {(size: {columns: number, rows: number}) => void} onResize
+ */
+export function terminalView(onInput, onResize) {
+  const screen = h("div");
+  const label = "Terminal; Shift+Tab leaves it";
+  const element = h("section", { class: "console", "aria-label": label }, screen);
+  const terminal = new Terminal({
+    fontFamily: getComputedStyle(document.documentElement).getPropertyValue("--mono"),
+    fontSize: 12,
+    lineHeight: 1.15,
+    scrollback: SCROLLBACK_LINES,
+    minimumContrastRatio: 4.5,
+    theme: { background: "#10151c", foreground: "#dfe5ec", cursor: "#74b0ff" },
+  });
+  const fit = new FitAddon();
+  terminal.loadAddon(fit);
+  terminal.onData(onInput);
+  const reportSize = () => onResize({ columns: terminal.cols, rows: terminal.rows });
+  terminal.onResize(reportSize);
+  // The browser handles Shift+Tab, Ctrl+V, and Ctrl+C while text is selected.
+  terminal.attachCustomKeyEventHandler(({ key, ctrlKey, shiftKey }) => {
+    const isClipboard = ctrlKey && (key === "v" || (key === "c" && terminal.hasSelection()));
+    return !(isClipboard || (shiftKey && key === "Tab"));
+  });
+  screen.addEventListener("copy", () => setTimeout(() => terminal.clearSelection()));
+  new ResizeObserver(() => {
+    if (!screen.clientHeight) return;
+    if (!terminal.element) terminal.open(screen);
+    fit.fit();
+  }).observe(screen);
+  return {
+    element,
+    reportSize,
+    write: (data) => terminal.write(data),
+    // Unlike reset(), this takes effect after the output that is still queued.
+    reset: () => terminal.write("\x1bc"),
+    focus: () => terminal.textarea?.focus({ preventScroll: true }),
+    /** Replaces the line that is being typed, and does not press Enter. */
+    type(text) {
+      onInput(ERASE_LINE);
+      terminal.paste(text);
+      terminal.focus();
+    },
+  };
+}
