@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import kopf
 import pytest
 from pages_operator import DEFINITION, registry
 
-if TYPE_CHECKING:
-    from podwire import Cluster
+from podwire import Cluster
 
 PAGE = """
 apiVersion: example.org/v1
@@ -21,16 +19,20 @@ spec: {text: hello}
 
 
 @pytest.mark.asyncio
-@pytest.mark.podwire(nodes=1)
-async def test_operator_serves_a_page_and_cleans_up(
-    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("KUBECONFIG", str(podwire_cluster.kubeconfig))
-    await podwire_cluster.apply(DEFINITION)
+async def test_operator_serves_a_page_and_cleans_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    # kopf does not wait until its TLS connections have closed.  Unlike the fixture
+    # podwire_cluster, this cluster stops while the event loop can still finish closing them.
+    async with Cluster(nodes=1) as cluster:
+        monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
+        await serve_and_delete_a_page(cluster)
+
+
+async def serve_and_delete_a_page(cluster: Cluster) -> None:
+    await cluster.apply(DEFINITION)
     ready, stop = asyncio.Event(), asyncio.Event()
     operator = asyncio.create_task(
         kopf.operator(
-            registry=registry(podwire_cluster.apply),
+            registry=registry(cluster.apply),
             namespaces=["default"],
             standalone=True,
             ready_flag=ready,
@@ -38,13 +40,13 @@ async def test_operator_serves_a_page_and_cleans_up(
         )
     )
     await ready.wait()
-    await podwire_cluster.apply(PAGE)
-    await podwire_cluster.wait("pod/greeting", "create")
-    await podwire_cluster.wait("pod/greeting")
-    await podwire_cluster.wait("service/greeting", "served")
-    async with podwire_cluster.session() as http, http.get("http://greeting/") as response:
+    await cluster.apply(PAGE)
+    await cluster.wait("pod/greeting", "create")
+    await cluster.wait("pod/greeting")
+    await cluster.wait("service/greeting", "served")
+    async with cluster.session() as http, http.get("http://greeting/") as response:
         assert await response.text() == "hello"
-    await podwire_cluster.delete("page/greeting")
-    await podwire_cluster.wait("pod/greeting", "delete")
+    await cluster.delete("page/greeting")
+    await cluster.wait("pod/greeting", "delete")
     stop.set()
     await operator
