@@ -131,7 +131,7 @@ export function playgroundTask(network, networks, { type }) {
   const examples = Object.entries(PLAYGROUND_EXAMPLES).map(([title, commands]) =>
     section(title, commandBlock(commands, type)),
   );
-  const introduction = "This cluster is healthy. Click a command to type it, or write your own.";
+  const introduction = "The cluster starts healthy. Click a command to type it, or write your own.";
   return {
     title: `Playground with ${network}`,
     start: { network },

@@ -16,7 +16,7 @@ const ERASE_LINE = "\x0b\x15";
  */
 export function terminalView(onInput, onResize) {
   const screen = h("div");
-  const label = "Terminal; Shift+Tab leaves it";
+  const label = "Terminal; to leave it, press Escape and then Tab";
   const element = h("section", { class: "console", "aria-label": label }, screen);
   const terminal = new Terminal({
     fontFamily: getComputedStyle(document.documentElement).getPropertyValue("--mono"),
@@ -31,10 +31,13 @@ export function terminalView(onInput, onResize) {
   terminal.onData(onInput);
   const reportSize = () => onResize({ columns: terminal.cols, rows: terminal.rows });
   terminal.onResize(reportSize);
-  // The browser handles Shift+Tab, Ctrl+V, and Ctrl+C while text is selected.
-  terminal.attachCustomKeyEventHandler(({ key, ctrlKey, shiftKey }) => {
+  // The browser handles Ctrl+V, Ctrl+C while text is selected, and Tab with Shift or after Escape.
+  let previous = "";
+  terminal.attachCustomKeyEventHandler(({ type, key, ctrlKey, shiftKey }) => {
     const isClipboard = ctrlKey && (key === "v" || (key === "c" && terminal.hasSelection()));
-    return !(isClipboard || (shiftKey && key === "Tab"));
+    const isLeaving = key === "Tab" && (shiftKey || previous === "Escape");
+    if (type === "keydown") previous = key;
+    return !(isClipboard || isLeaving);
   });
   screen.addEventListener("copy", () => setTimeout(() => terminal.clearSelection()));
   new ResizeObserver(() => {
