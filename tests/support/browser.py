@@ -106,7 +106,7 @@ class Page:
         number = self._number
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
         message = {"id": number, "method": method, "params": parameters}
-        if self._session:
+        if self._session and not method.startswith("SystemInfo."):  # that is the browser's
             message["sessionId"] = self._session
         await self._socket.send_json(message)
         found = await answer

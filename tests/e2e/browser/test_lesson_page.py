@@ -1,0 +1,222 @@
+"""The site of ``podwire learn export`` in a real browser, below a path of a static server."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+import pytest
+import pytest_asyncio
+
+from podwire.emulator.cli.main import main
+from tests.support.browser import CHROMIUM, browser
+from tests.support.lesson_page import (
+    MAP,
+    SCREEN,
+    WAIT_S,
+    check,
+    on_map,
+    open_task,
+    run,
+    serving,
+    until_prompt,
+    usage,
+)
+from tests.support.lessons import example_with
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+    from pathlib import Path
+
+    from tests.support.browser import Page
+    from tests.support.lesson_page import Server
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
+    pytest.mark.timeout(900),
+]
+
+MARKUP = "<img src=x onerror=alert(1)> <b>bold</b> &amp; </script>"
+FAULT = ".picture [data-finding]"
+HEALTHY = "[data-connection=live]:has(.healthy):not(:has(.picture [data-finding]))"
+SOLVED = "[...document.querySelectorAll('.card.solved')].map((each) => each.hash)"
+CLOCK_MINUTES = "parseInt(document.querySelector('#cluster-clock').textContent)"
+# Reports a lesson as solved, for the tests that need no cluster.
+SOLVING_WORKER = """onmessage = ({ data }) => {
+  if (data.type === "start") postMessage({ type: "ready" });
+  if (data.type === "check") postMessage({ type: "checked", solved: true, text: %s });
+};"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("export")
+    texts = dict.fromkeys(("title", "scenario", "concept", "question", "look"), MARKUP)
+    lesson = example_with(**texts, explanation=MARKUP, hints=[f"{MARKUP}\n  {MARKUP}"])
+    (folder / "Übung 1.yaml").write_text(lesson)
+    assert main(["learn", "export", str(folder / "site"), str(folder / "Übung 1.yaml")]) == 0
+    return folder / "site"
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def server(site: Path) -> AsyncIterator[Server]:
+    async with serving(site) as started:
+        yield started
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(tmp_path: Path) -> AsyncIterator[Page]:
+    async with browser(tmp_path) as tab:
+        await tab.use_width(1280, 720)
+        yield tab
+
+
+async def press_on_map(page: Page, selector: str) -> None:
+    await on_map(page, selector, ".dispatchEvent(new MouseEvent('click', { bubbles: true }))")
+
+
+async def solve_overlay(page: Page) -> None:
+    await on_map(page, FAULT)
+    await press_on_map(page, "#tab-status")
+    assert await on_map(page, ".findings", ".checkVisibility()") == [False]
+    await press_on_map(page, ".cover button")
+    await page.until(f"{MAP}.body.innerText.includes('8472')")
+    await page.click(".commands button", "kubectl exec client -- curl -sS -m 2 http://10.3.0.80")
+    assert (await run(page, ""))[0] == 28
+    assert await check(page) == "failed"
+    await run(page, "podwire exec node-1 -- iptables -I HARDENING -p udp --dport 8472 -j ACCEPT")
+    await on_map(page, HEALTHY)
+    assert await check(page) == "solved"
+    await page.shows("so the node looked healthy")
+
+
+async def solve_services(page: Page) -> None:
+    assert await check(page) == "failed"
+    await page.click(".xterm-screen")
+    await page.call("Input.insertText", text="kubectl edit service web")
+    await page.press("Enter")
+    text = await page.until("document.querySelector('.editor textarea').value", WAIT_S)
+    await page.type(".editor textarea", text.replace("website", "web").replace("8080", "80"))
+    await page.click(".editor button", "Save")
+    await page.until(f"{SCREEN}.includes('edited')", WAIT_S)
+    assert await check(page) == "solved"
+
+
+async def solve_gossip(page: Page) -> None:
+    await on_map(page, FAULT)
+    assert "failed" in (await run(page, "podwire exec node-0 -- serf members"))[1]
+    assert await check(page) == "failed"
+    await press_on_map(page, "#views [data-view=protocol]")
+    await page.until(f"{MAP}.querySelector('.ring-area').textContent.includes('node-2')", WAIT_S)
+    for protocol in ("udp", "tcp"):
+        rule = f"LEGACY-APP -p {protocol} --dport 7946 -j ACCEPT"
+        assert (await run(page, f"podwire exec node-1 -- iptables -I {rule}"))[0] == 0
+    await run(page, "podwire exec node-1 -- serf join 172.17.4.201")
+    await press_on_map(page, "#views [data-view=cluster]")
+    assert await check(page) == "solved"
+    await on_map(page, HEALTHY)
+
+
+async def use_playground(page: Page) -> None:
+    code, screen = await run(page, "curl -k https://10.3.0.1/")
+    assert code == 35
+    assert "TLS is not available in the browser" in screen
+    await press_on_map(page, '.picture [data-key="machine/node-1"][tabindex]')
+    await press_on_map(page, '#panel-details button[aria-label*="podwire crash"]')
+    await on_map(page, ".outcome[data-outcome=done]")
+    await on_map(page, ".faults li")
+    assert (await run(page, "podwire heal"))[0] == 0
+    await on_map(page, HEALTHY)
+    minutes = await page.evaluate(CLOCK_MINUTES)
+    await page.click("#skip")
+    await page.until("!document.querySelector('#skip').disabled", WAIT_S)
+    await page.until(f"{CLOCK_MINUTES} > {minutes}", 10)
+
+
+async def test_a_learner_solves_three_lessons(page: Page, server: Server) -> None:
+    await page.go(server.url)
+    await page.click(".card[href='#overlay']")
+    await until_prompt(page)
+    await solve_overlay(page)
+    await page.click("#result a")
+    await page.until("document.title.includes('Service')")
+    await until_prompt(page)
+    await solve_services(page)
+    await open_task(page, "gossip")
+    await solve_gossip(page)
+    await open_task(page, "playground")
+    await use_playground(page)
+    assert 50 < (await usage(page))[1] < 400
+    assert 5e6 < sum(server.sizes.values()) <= 20e6
+
+    await page.click(".brand")
+    await page.evaluate("window.isOld = true")
+    await page.call("Page.reload")
+    await page.until("!window.isOld && document.querySelector('.card')")
+    assert await page.evaluate(SOLVED) == ["#overlay", "#services", "#gossip"]
+    assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
+    # The policy reports a blocked request here, also one of the worker.
+    assert page.errors == []
+
+
+async def test_the_worker_cannot_reach_another_server(
+    page: Page, server: Server, site: Path
+) -> None:
+    async with serving(site) as other:
+        server.replaced["worker.js"] = f"""fetch("{other.url}", {{ mode: "no-cors" }})
+          .then(() => "reached", () => "blocked")
+          .then((text) => postMessage({{ type: "failed", text }}));"""
+        await page.go(f"{server.url}#overlay")
+        assert await page.until("document.querySelector('.loading .bad').textContent") == "blocked"
+        assert other.sizes == {}
+    assert "Content Security Policy" in "".join(page.errors)
+
+
+async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Server) -> None:
+    server.replaced["worker.js"] = SOLVING_WORKER % json.dumps(f"ok    {MARKUP}")
+    await page.begin_with("Object.defineProperty(window, 'localStorage', { get() { throw 1; } })")
+    await page.go(server.url)
+    await page.click(".card")
+    await page.click("#hint")
+    await page.click("#solution")
+    assert await check(page) == "solved"
+    await page.shows("podwire exec node-1 -- sysctl -w net.ipv4.ip_forward=1")
+    assert (await page.evaluate("document.body.innerText")).count(MARKUP) == 9
+    await page.click(".brand")
+    await page.shows("1 of 13 solved")
+    assert await page.evaluate(SOLVED) == ["#%C3%BCbung-1"]
+    assert await page.evaluate("document.querySelectorAll('main img, main b b').length") == 0
+    assert page.errors == []
+
+
+async def test_the_keyboard_can_leave_the_terminal(page: Page, server: Server) -> None:
+    server.replaced["worker.js"] = SOLVING_WORKER % "''"
+    await page.go(f"{server.url}#overlay")
+    is_in_terminal = "document.activeElement.matches('.xterm textarea')"
+    await page.until(is_in_terminal)
+    await page.press("Tab")
+    assert await page.evaluate(is_in_terminal)
+    for key in ("Escape", "Tab", "ArrowLeft"):
+        await page.press(key)
+    assert await page.evaluate("document.activeElement.ariaValueNow") == "42"
+
+
+async def test_a_page_that_cannot_run_explains_why(page: Page, server: Server, site: Path) -> None:
+    await page.go((site / "index.html").as_uri())
+    await page.shows("This page needs a web server")
+    for name, text in {
+        "lessons.json": "Cannot load lessons.json (HTTP 404)",
+        "xterm/xterm.js": "A script of this site is missing",
+        "worker.js": "Cannot load worker.js",
+        "runtime/manifest.json": "runtime/manifest.json: HTTP status 404",
+    }.items():
+        server.replaced = {name: None}
+        await page.go(f"{server.url}?{name}#overlay")
+        await page.shows(text)
+    await page.go(f"{server.url}#%nothing")
+    await page.shows("There is no lesson “%nothing”.")
+    await page.begin_with("delete window.WebAssembly")
+    await page.go(f"{server.url}?again")
+    await page.shows("This page needs WebAssembly")
