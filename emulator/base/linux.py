@@ -8,6 +8,7 @@ it with ``error``, and read it with ``errno_of``, which also converts the host's
 from __future__ import annotations
 
 import errno
+import functools
 from typing import Final
 
 # An error that the host lacks gets Linux's number plus this, which is beyond every host's numbers.
@@ -108,8 +109,25 @@ def host_errno(number: int) -> int:
 
 def error(number: int, text: str | None = None, *, path: str | None = None) -> OSError:
     """Return the exception for one of Linux's error numbers; ``text`` replaces glibc's."""
-    arguments = host_errno(number), text or strerror(number)
-    return OSError(*arguments) if path is None else OSError(*arguments, path)
+    arguments = host_errno(number), text or strerror(number), *([] if path is None else [path])
+    made = OSError(*arguments)
+    kind: type = type(made)
+    return made if made.errno == number else _renumbered(kind)(*arguments)
+
+
+@functools.cache
+def _renumbered(base: type[OSError]) -> type[OSError]:
+    """Return a subclass whose message has Linux's number, since messages end up in logs."""
+
+    def message(self: OSError) -> str:
+        return base.__str__(self).replace(str(self.errno), str(errno_of(self)), 1)
+
+    def reduce(self: OSError) -> tuple[object, ...]:  # pickle finds only the base by its name
+        return base, *base.__reduce__(self)[1:]
+
+    return type(
+        base.__name__, (base,), {"__module__": "builtins", "__str__": message, "__reduce__": reduce}
+    )
 
 
 def errno_of(failure: BaseException | None) -> int:

@@ -282,7 +282,7 @@ def test_threads_wait_for_readiness(run: Callable[[Check], None]) -> None:
         writer.close()
 
     def wait() -> None:
-        kinds = selectors.SelectSelector, selectors.PollSelector, selectors.EpollSelector
+        kinds = selectors.SelectSelector, selectors.PollSelector, selectors.DefaultSelector
         with socket.create_connection(("slow", 7)) as sock:
             for kind in kinds:
                 with kind() as selector:

@@ -13,7 +13,11 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
 # Patterns of tests, each with the facility that it needs.
-FACILITIES: Final[dict[str, str]] = {}
+FACILITIES: Final = {
+    "test_the_table_equals_that_of_a_linux_host": "Linux's numbers, to compare with",
+    "test_socket_calls_have_the_results_of_linux": "Linux's sockets, to compare with",
+    "test_commands_behave_as_in_the_transcript[[]listings]": "/proc/self/statm, for free",
+}
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -9,6 +9,7 @@ import socket
 from collections import Counter
 from typing import TYPE_CHECKING, Any, cast
 
+from podwire.emulator.base import linux
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.files import MemoryFiles
@@ -93,7 +94,7 @@ class ImagePods(BridgedPods):
     async def _resolve(self, name: str) -> list[str]:
         found = self.services.get(name)
         if not found:
-            raise socket.gaierror(socket.EAI_NONAME, "Name does not resolve")
+            raise socket.gaierror(linux.EAI_NONAME, "Name does not resolve")
         self._turns[name] += 1
         return [found[self._turns[name] % len(found)]]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import errno
 import os
+import pickle
 import platform
 import signal
 import socket
@@ -40,8 +41,11 @@ def test_the_table_equals_that_of_a_linux_host() -> None:
 def test_an_exception_has_the_number_and_class_of_the_host(name: str) -> None:
     error = linux.error(ERRORS[name], path="/a")
     if own := getattr(errno, "EOPNOTSUPP" if name == "ENOTSUP" else name, None):
-        assert (error.errno, type(error)) == (own, type(OSError(own, "")))
+        assert error.errno == own
+        assert isinstance(error, type(OSError(own, "")))
     assert (linux.errno_of(error), error.filename) == (ERRORS[name], "/a")
+    assert str(error) == f"[Errno {ERRORS[name]}] {error.strerror}: '/a'"
+    assert pickle.loads(pickle.dumps(error)).args == error.args
     assert linux.reason(error) == error.strerror == linux.strerror(ERRORS[name])
 
 

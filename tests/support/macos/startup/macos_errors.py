@@ -57,7 +57,11 @@ def install() -> None:
     classes.clear()
     classes.update({renumbered[number]: cls for number, cls in before.items()})
     classes.update({number: before[number] for number in _KEPT})
-    os.rmdir = _renumbering(os.rmdir, renumbered)  # the only call whose common error differs
+    # The calls whose errors the tests provoke: ENOTEMPTY, ELOOP and ECONNRESET.
+    os.rmdir, os.open = _renumbering(os.rmdir, renumbered), _renumbering(os.open, renumbered)
+    os.supports_dir_fd |= {os.rmdir, os.open}
+    recv = _renumbering(_socket.socket.recv, renumbered)
+    _socket.socketpair = _with_recv(_socket.socketpair, recv)
 
 
 def _classes() -> dict[int, type]:
@@ -66,6 +70,11 @@ def _classes() -> dict[int, type]:
     words = ctypes.pythonapi.PyInterpreterState_Get()
     at = next(each for each in range(_SEARCHED_WORDS) if words[each] == id(ExceptionGroup))
     return ctypes.cast(words[at - 3], ctypes.py_object).value
+
+
+def _with_recv(socketpair, recv):
+    end = type("socket", (_socket.socket,), {"recv": recv})
+    return lambda *args: tuple(end(fileno=each.detach()) for each in socketpair(*args))
 
 
 def _renumbering(function, renumbered):

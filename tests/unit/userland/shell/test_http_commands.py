@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.clock import Clock
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.userland.images.table import default_registry
@@ -49,7 +50,7 @@ class LoopbackNetwork:
     async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
         if host == "127.0.0.1":
             return [host]
-        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        raise socket.gaierror(linux.EAI_NONAME, "Name or service not known")
 
 
 class Pod:

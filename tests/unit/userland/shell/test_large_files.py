@@ -110,14 +110,14 @@ def test_holes_take_no_space_and_the_file_is_unlinked(tmp_path: Path) -> None:
 
 
 def test_a_large_file_that_is_removed_leaves_no_descriptor(files: MemoryFiles) -> None:
-    before = len(os.listdir("/proc/self/fd"))
+    before = len(os.listdir("/dev/fd"))
     for _ in range(20):
         files.write("/tmp/f", b"x" * (LARGE_FILE_BYTES + 1))
     files.write("/tmp/g", b"x" * (LARGE_FILE_BYTES + 1))
-    assert len(os.listdir("/proc/self/fd")) == before + 2
+    assert len(os.listdir("/dev/fd")) == before + 2
     files.remove("/tmp/f")
     files.write("/tmp/g", b"small")
-    assert len(os.listdir("/proc/self/fd")) == before
+    assert len(os.listdir("/dev/fd")) == before
 
 
 def test_only_files_of_a_sensible_size_are_read_as_a_whole(files: MemoryFiles) -> None:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import errno
-
 import pytest
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.packet import DropReason
@@ -212,7 +211,7 @@ def test_a_closed_udp_port_is_answered_and_a_closed_tcp_port_reset() -> None:
     sock.send(b"anyone?")
     net.settle()
     assert dropped(there, DropReason.NO_SOCKET) == 1
-    assert sock.error == errno.ECONNREFUSED
+    assert sock.error == linux.ECONNREFUSED
     connection = pod.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 81))
     net.settle()
     assert connection.error

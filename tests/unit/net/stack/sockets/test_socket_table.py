@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.stack.sock import table, udp
@@ -196,7 +197,7 @@ def test_connect_fails_when_the_syn_cannot_be_sent(ns: Namespace) -> None:
     connection = ns.table.tcp_connect(Endpoint(THEM, 80))
     ns.drop = Drop(DropReason.NETFILTER_REJECT, icmp=IcmpError.PORT_UNREACHABLE)
     ns.segments()
-    assert connection.error == errno.ECONNREFUSED
+    assert connection.error == linux.ECONNREFUSED
     assert ns.table.sockets() == ()
 
 
@@ -219,8 +220,8 @@ def test_deleting_a_namespace_closes_its_sockets(ns: Namespace) -> None:
     connection = ns.table.tcp_connect(Endpoint(THEM, 80))
     sock = ns.table.udp_bind(0, 53)
     ns.table.close()
-    assert connection.error == errno.ENETDOWN
-    assert sock.take_error() == errno.ENETDOWN
+    assert connection.error == linux.ENETDOWN
+    assert sock.take_error() == linux.ENETDOWN
     assert ns.table.sockets() == ()
     assert ns.table.get_timer() is None
 

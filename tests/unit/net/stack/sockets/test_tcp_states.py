@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import errno
 import itertools
 
 import pytest
 
+from podwire.emulator.base import linux
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp import ORPHAN_RETRIES, TIME_WAIT_S, Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import TRANSITIONS, Input, State
@@ -185,10 +185,10 @@ def test_segment_in_state_and_segments_out(state, segment, after, sent) -> None:
 @pytest.mark.parametrize(
     ("state", "error"),
     [
-        (State.SYN_SENT, errno.ECONNREFUSED),
-        (State.ESTABLISHED, errno.ECONNRESET),
-        (State.FIN_WAIT_2, errno.ECONNRESET),
-        (State.CLOSE_WAIT, errno.EPIPE),
+        (State.SYN_SENT, linux.ECONNREFUSED),
+        (State.ESTABLISHED, linux.ECONNRESET),
+        (State.FIN_WAIT_2, linux.ECONNRESET),
+        (State.CLOSE_WAIT, linux.EPIPE),
         (State.LAST_ACK, 0),
     ],
     ids=lambda value: str(value),
@@ -240,7 +240,7 @@ def test_a_lost_syn_is_sent_again_seven_times_over_127_seconds() -> None:
         c.handle_timer(now=now)
     assert times == [0, 1, 3, 7, 15, 31, 63]
     assert now == 127
-    assert c.error == errno.ETIMEDOUT
+    assert c.error == linux.ETIMEDOUT
 
 
 def test_unacknowledged_data_is_retransmitted_with_backoff_until_timeout() -> None:
@@ -260,10 +260,10 @@ def test_unacknowledged_data_is_retransmitted_with_backoff_until_timeout() -> No
     ]
     assert len(times) == 16  # once and tcp_retries2 times again
     assert 900 < now < 950
-    assert c.error == errno.ETIMEDOUT
+    assert c.error == linux.ETIMEDOUT
     c = in_state(State.ESTABLISHED)
     c.receive_icmp(3, 1, 0, ISS + 1)
-    assert c.soft_error == errno.EHOSTUNREACH
+    assert c.soft_error == linux.EHOSTUNREACH
 
 
 def test_an_ack_of_data_sent_again_gives_no_round_trip_sample() -> None:
@@ -350,7 +350,7 @@ def test_a_zero_window_of_a_dead_peer_times_out() -> None:
         out(c, now)
         now = c.get_timer() or now
         c.handle_timer(now=now)
-    assert c.error == errno.ETIMEDOUT
+    assert c.error == linux.ETIMEDOUT
 
 
 def test_small_segments_wait_for_the_override_timer() -> None:
@@ -514,11 +514,11 @@ def test_challenge_acks_are_limited() -> None:
 @pytest.mark.parametrize(
     ("icmp", "error"),
     [
-        ((3, 0), errno.ENETUNREACH),
-        ((3, 1), errno.EHOSTUNREACH),
-        ((3, 3), errno.ECONNREFUSED),
-        ((3, 13), errno.EHOSTUNREACH),
-        ((11, 0), errno.EHOSTUNREACH),
+        ((3, 0), linux.ENETUNREACH),
+        ((3, 1), linux.EHOSTUNREACH),
+        ((3, 3), linux.ECONNREFUSED),
+        ((3, 13), linux.EHOSTUNREACH),
+        ((11, 0), linux.EHOSTUNREACH),
     ],
 )
 def test_icmp_errors_abort_only_connections_that_are_being_established(icmp, error) -> None:
@@ -565,7 +565,7 @@ def test_a_peer_that_answers_no_keepalive_is_gone() -> None:
         assert c.get_timer() == at + 2
     c.handle_timer(now=16)
     assert shape(out(c, 16)) == [("RA", 0, 0, 0)]
-    assert (c.state, c.error, c.get_timer()) == (State.CLOSED, errno.ETIMEDOUT, None)
+    assert (c.state, c.error, c.get_timer()) == (State.CLOSED, linux.ETIMEDOUT, None)
 
 
 def test_a_peer_that_answers_is_probed_again_after_the_idle_time() -> None:
