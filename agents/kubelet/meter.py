@@ -5,10 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any
 
-from aiohttp import web
-
 from podwire.agents.kubelet.core.stats import Program, Rates, summary
-from podwire.emulator.base.usage import UNMEASURED, resident_bytes
+from podwire.emulator.base.usage import resident_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -47,8 +45,7 @@ class Meter:
     def totals(self) -> tuple[Program, list[tuple[dict[str, str], dict[str, Program]]]]:
         """Return the node's usage, and each pod's reference and the usage of its containers."""
         running = [*self._containers()]
-        if not (resident := resident_bytes()):
-            raise web.HTTPServiceUnavailable(text=UNMEASURED)
+        resident = resident_bytes()
         grown = resident - self._memory_before - sum(c.files.memory() for c in running)
         share = max(0, grown) // max(1, len(running))
         pods = [

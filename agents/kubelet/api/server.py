@@ -24,6 +24,7 @@ from podwire.agents.kubelet.core.texts import exec_failed
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.support import HAS_TLS
+from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.base.waits import until_readable
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.client.meta import parse_time
@@ -193,8 +194,13 @@ class KubeletServer:
             {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": self._pods()}
         )
 
+    def _working_meter(self) -> Meter:
+        if not resident_bytes():
+            raise web.HTTPServiceUnavailable(text=UNMEASURED)
+        return self._meter
+
     async def _stats(self, request: web.Request) -> web.StreamResponse:
-        return web.json_response(self._meter.summary())
+        return web.json_response(self._working_meter().summary())
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
         from podwire.agents.kubelet.api import metrics
@@ -206,7 +212,7 @@ class KubeletServer:
     async def _resource_metrics(self, request: web.Request) -> web.StreamResponse:
         from podwire.agents.kubelet.api import metrics
 
-        return metrics.serve_resource(self._meter)
+        return metrics.serve_resource(self._working_meter())
 
     def _worker(self, request: web.Request) -> PodWorker:
         namespace, name = request.match_info["ns"], request.match_info["pod"]
