@@ -181,6 +181,8 @@ def test_every_module_that_defines_a_command_is_covered() -> None:
         "podwire.emulator.userland.shell.commands.table",  # an example in its docstring
         # It makes commands of the programs of images, which the next test covers.
         "podwire.agents.kubelet.container",
+        # It has the CLI's parser; see tests/sim/browser/test_commands.py.
+        "podwire.emulator.browser.commands",
     }
     assert defining - covered == set()
 
