@@ -91,11 +91,11 @@ class WatchedMachine:
             return f"{self.name} does not respond: its process is stopped or stuck"
         return self._error
 
-    async def run(self, machines: int) -> None:
+    async def run(self, machines: int, slowdown: int) -> None:
         """Serve ``ask`` and receive reports until cancelled; ``machines`` is the cluster's size."""
         interval_s, self._heartbeat_s = (
             pace.traffic_interval_s(machines),
-            pace.heartbeat_s(machines),
+            pace.heartbeat_s(machines) * slowdown,
         )
         while True:
             await self._wanted.wait()

@@ -38,9 +38,11 @@ _log.setLevel(logging.ERROR)
 class WatchedObjects:
     """The objects that ``gather`` lists, and the nodes' leases; they outlast the API server."""
 
-    def __init__(self, api: RestClient, on_change: Callable[[str], None]) -> None:
+    def __init__(
+        self, api: RestClient, on_change: Callable[[str], None], slowdown: int = 1
+    ) -> None:
         """``on_change`` receives the node of each pod that changes, and "" for other objects."""
-        self._api, self._on_change = api, on_change
+        self._api, self._on_change, self._slowdown = api, on_change, slowdown
         self._informers: dict[str, Informer] = {}
         self._objects: dict[str, Sequence[Object]] = {}
         self._changed: set[str] = set()
@@ -99,7 +101,7 @@ class WatchedObjects:
             for count in itertools.count(1):
                 self.dns_logs = await dns_logs(api, self.objects()["Pod"])
                 self.has_result.set()
-                await asyncio.sleep(CHECK_INTERVAL_S)
+                await asyncio.sleep(CHECK_INTERVAL_S * self._slowdown)
                 await self._check()
                 if count % CHECKS_PER_DISCOVERY == 0 and addons != await addon_resources(
                     api, groups

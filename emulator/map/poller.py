@@ -58,7 +58,9 @@ class Poller:
     ) -> None:
         self._fetch_status, self._transport, self._group = status, transport, group
         self._events, self._clock, self._rationing = events, clock, rationing
-        self._objects = WatchedObjects(api, self._object_changed)
+        self._news = asyncio.Event()
+        self._slowdown = pace.RATIONED_SLOWDOWN if rationing else 1
+        self._objects = WatchedObjects(api, self._object_changed, self._slowdown)
         self._outcomes = WatchedOutcomes(transport)
         self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
         self._status: ClusterStatus | None = None
@@ -68,7 +70,6 @@ class Poller:
         # That of the last poll.
         self._topology: object = None
         self._no_early_poll_until = 0.0
-        self._news = asyncio.Event()
         # The machines that the last poll read because they had changed.
         self._recent: set[str] = set()
         self._is_unconfirmed = self._is_busy = False
@@ -182,11 +183,9 @@ class Poller:
         now, end = loop.time(), started + interval_s
         if not self._is_large:
             await _all_set([refresh], end - now)
-            if self._rationing and self._rationing.is_quiet:
-                while loop.time() < started + pace.QUIET_INTERVAL_S and not refresh.is_set():
-                    if self._news.is_set():
-                        break
-                    await _all_set([refresh], interval_s)
+            end = started + (self._rationing.quiet_interval_s if self._rationing else 0.0)
+            while loop.time() < end and not refresh.is_set() and not self._news.is_set():
+                await _all_set([refresh], interval_s)
             return
         if self._is_unconfirmed:
             end = min(end, started + pace.CONFIRM_AFTER_S)
@@ -268,7 +267,8 @@ class Poller:
                 machine = WatchedMachine(
                     name, address, self._transport, len(self._machines), self._news.set
                 )
-                task = self._group.create_task(machine.run(len(wanted)), name=f"map.machine.{name}")
+                running = machine.run(len(wanted), self._slowdown)
+                task = self._group.create_task(running, name=f"map.machine.{name}")
                 self._machines[name] = (machine, task)
 
     def _evidence(self, status: ClusterStatus) -> Evidence:

@@ -31,13 +31,15 @@ CHANGES_PERIOD_S: Final = 8.0
 # The time until a finding that may be transient is checked again.
 CONFIRM_AFTER_S: Final = 0.25
 MAX_TRAFFIC_INTERVAL_S: Final = 5.0
-# With ``Rationing``: the interval after so many polls without news, and the most polls between two
-# rounds of following flows.
-QUIET_INTERVAL_S: Final = 4.0
+# With ``Rationing``: heartbeats and checks of the API server are this many times rarer.
+RATIONED_SLOWDOWN: Final = 8
+# After so many polls without news, each interval is a second longer, up to a limit.
 QUIET_POLLS: Final = 2
+MAX_QUIET_INTERVAL_S: Final = 10.0
+# The most polls between two rounds of following flows.
 MAX_POLLS_PER_ROUND: Final = 30
 # CoreDNS reloads its configuration without news.
-MAX_POLLS_PER_REVIEW: Final = 8
+MAX_POLLS_PER_REVIEW: Final = 4
 
 
 class Rationing:
@@ -48,8 +50,12 @@ class Rationing:
         self._has_changed = True
 
     @property
-    def is_quiet(self) -> bool:
-        """Whether the next poll can wait for news."""
+    def quiet_interval_s(self) -> float:
+        """How long the next poll can wait for news."""
+        return min(self._quiet_polls, MAX_QUIET_INTERVAL_S) if self._is_quiet else 0.0
+
+    @property
+    def _is_quiet(self) -> bool:
         return self._quiet_polls >= QUIET_POLLS
 
     def changed(self) -> None:
@@ -70,7 +76,7 @@ class Rationing:
 
     def take_round(self, is_unconfirmed: bool) -> bool:
         """Return whether to follow the flows now: once the changes have settled."""
-        is_settled = self._has_changed and self.is_quiet
+        is_settled = self._has_changed and self._is_quiet
         if is_due := is_settled or is_unconfirmed or self._polls_since_round >= MAX_POLLS_PER_ROUND:
             self._polls_since_round, self._polls_since_review = 0, MAX_POLLS_PER_REVIEW
             self._has_changed &= not is_settled
