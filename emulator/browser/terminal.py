@@ -49,7 +49,7 @@ class Terminal:
     def write(self, data: bytes) -> None:
         """Show a program's output, in front of the line that is being typed."""
         text = self._decoder.decode(data)
-        self._has_responded = True
+        self._has_responded |= bool(data)
         if self._editor.line:
             self._pending += self._editor.hide()
         self._print(text)
@@ -135,7 +135,7 @@ class Terminal:
         self._interrupt(f"\npodwire: input discarded: {reason}")
 
     def _interrupt(self, echo: str = "^C") -> None:
-        if self._is_remote and self._has_responded:
+        if self._is_remote and self._has_responded and self._prompt is not None:
             self._has_responded = False
             self._pending += self._editor.finish(remember=False)
             self._submit(INTERRUPT)  # the pod echoes it

@@ -68,7 +68,8 @@ class Page:
 
     def start(self, **fields: object) -> None:
         self.output = ""
-        assert self.call("start", "ready", "failed", **fields) == {"type": "ready"}
+        reply = self.call("start", "ready", "failed", **fields)
+        assert reply == {"type": "ready"}, reply
         self.until(lambda: PROMPT.search(self.output))
 
     def type(self, keys: str, until: str | re.Pattern[str] = PROMPT) -> str:

@@ -141,6 +141,15 @@ def test_ctrl_c_reaches_the_shell_of_a_pod(playground: Page, command: str) -> No
     playground.type("exit\r")
 
 
+def test_second_ctrl_c_leaves_a_pod_that_does_not_respond(playground: Page) -> None:
+    playground.type("kubectl exec -it web -- sh\r", "# $")
+    assert playground.fetch(ACTIONS, {"verb": "hang", "targets": ["controlplane"]})[0] == 200
+    playground.send("input", data="\x03")
+    playground.wait(0.5)
+    playground.type("\x03")
+    assert playground.run("podwire heal")[0] == 0
+
+
 def test_page_edits_an_object(playground: Page) -> None:
     shown = playground.call("input", "edit", data="kubectl edit pod web\r")["text"]
     playground.send("edited", text=shown.replace("run: web", "run: édité", 1))
