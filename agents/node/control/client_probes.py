@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Final
 import dns.rcode
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.http_head import split_message
+from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
 from podwire.emulator.host.control.node_messages import Backends
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.userland.dns.core.lookup import LookupFailedError, addresses, candidates
@@ -118,6 +120,8 @@ async def request(
 ) -> RequestOutcome:
     """Send an HTTP request, over TLS if there is a ``server_name``, and read the status."""
     context = None
+    if server_name and not HAS_TLS:  # a failed handshake would be blamed on the server
+        raise UsageError(f"{NO_TLS}; trace HOST:{address[1]} to test the connection without it")
     if server_name:
         # Like curl in a container, it trusts no authority of the cluster.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -25,6 +25,7 @@ def _fail(*_: object, **__: object) -> NoReturn:
 class SSLContext(ssl.SSLContext):
     """A context that never connects."""
 
+    hostname_checks_common_name = False
     wrap_bio = wrap_socket = _fail
 
     def load_cert_chain(self, certfile: Any, keyfile: Any = None, password: Any = None) -> None:

@@ -290,6 +290,8 @@ def parse_seconds(text: str) -> float | None:
 
 def os_error_text(error: OSError) -> str:
     """The text of the error's errno, such as ``No such file or directory``."""
+    if reason := getattr(error, "reason", ""):  # a TLS error, whose errno is OpenSSL's
+        return str(reason)
     if linux.errno_of(error) > 0 and error.strerror != "not emulated":
         return linux.reason(error)
     return error.strerror or type(error).__name__

@@ -126,7 +126,7 @@ async def ab(ctx: ShellContext, argv: list[str]) -> int:
             group.create_task(_work(ctx, run, shows=many), name=f"ab.{number}")
     took_s = ctx.clock.monotonic() - began
     if run.error is not None:
-        ctx.err(f"apr_socket_recv: {os_error_text(run.error)} ({linux.errno_of(run.error)})\n")
+        ctx.err(f"apr_socket_recv: {run.error.strerror} ({linux.errno_of(run.error)})\n")
         if run.times:
             ctx.out(f"Total of {len(run.times)} requests completed\n")
         return linux.errno_of(run.error) or 1
@@ -214,7 +214,9 @@ async def _work(ctx: ShellContext, run: _Run, *, shows: bool) -> None:
                 exchange = None
                 if "r" not in run.flags:
                     number = linux.errno_of(error)
-                    text = os_error_text(error) if number else "The timeout specified has expired"
+                    text = os_error_text(error)
+                    if not number and isinstance(error, TimeoutError):
+                        text = "The timeout specified has expired"
                     run.error = linux.error(number or 70007, text)
                     return
                 run.failed["Receive"] += 1

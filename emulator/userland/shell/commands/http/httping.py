@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import (
@@ -136,7 +137,8 @@ async def _request(ctx: ShellContext, wanted: _Wanted, address: str, number: int
 
 async def _head(ctx: ShellContext, wanted: _Wanted, address: str) -> Head:
     url = wanted.url
-    async with Exchange(ctx.network, address, url.port) as exchange:
+    tls = trusting(b"", checks=False) if url.scheme == "https" else None
+    async with Exchange(ctx.network, address, url.port, tls=tls, server_name=url.host) as exchange:
         await exchange.connect()
         headers = [("Host", url.authority), ("User-Agent", "HTTPing v2.5")]
         await exchange.send(wanted.method, url.target, headers, version="1.0")

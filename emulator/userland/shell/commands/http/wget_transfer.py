@@ -8,6 +8,7 @@ import posixpath
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
+from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
@@ -42,6 +43,8 @@ def parse_url(text: str) -> Url:
         url = Url.parse(text)
     except ValueError:
         raise FailureError(1, f"{text}: Invalid host name.") from None
+    if url.scheme == "https" and not HAS_TLS:
+        raise FailureError(1, f"{text}: {NO_TLS}.")
     if url.scheme != "http":
         raise FailureError(1, f"{text}: Unsupported scheme ‘{url.scheme}’.")
     return url
