@@ -20,8 +20,9 @@ if TYPE_CHECKING:
 # JSON of a patch, keys and values have quotes.
 _TLS: Final = re.compile(
     r"""
-    https://[^\s"']* | \bsecret\s+tls\b | --rule\S*\s*\S+,tls\b | --tls-[a-z-]+ | SERVE_TLS_PORT
-    | \bopenssl\b | \bhello-app-tls\b | \bssl_certificate\b | \blisten\s[^;\n]*\bssl\b
+    (?i:https)://[^\s"']* | \bsecret\s+tls\b | --rule\S*\s*\S+,tls\b | --tls-[a-z-]+
+    | SERVE_TLS_PORT | \bopenssl\b | \bhello-app-tls\b
+    | \bssl_certificate\b | \blisten\s[^;\n]*\bssl\b
     | \bkubernetes\.io/tls\b | \btls["']?:(?=\s*(?:$|[\[{]))(?!\s*(?:\[\]|\{\}))
     | \b(?:scheme|protocol)["']?[:=]\s*["']?(?:HTTPS|TLS|GRPCS)\b
     | \bkind["']?:\s*["']?(?:\w+WebhookConfiguration|APIService|CertificateSigningRequest)\b

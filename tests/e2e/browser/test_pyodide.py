@@ -1,0 +1,118 @@
+"""Podwire under Pyodide in Node.js behaves as on Linux, or names what the browser lacks."""
+
+from __future__ import annotations
+
+import json
+import random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.base.tls.support import NO_TLS
+from podwire.emulator.learn import catalog
+from podwire.emulator.learn.site.bundle import write_runtime
+from tests.support.effort import USUAL, examples
+from tests.support.macos.transcript import ON_NODE
+from tests.support.pyodide import scenarios
+from tests.support.pyodide.node import in_pyodide, needs_node
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
+
+# Each lesson takes up to a minute, so only `make thorough` runs them all.
+IS_THOROUGH = examples(USUAL) >= USUAL
+# The page's own files and the lessons get the rest of 20 MB.
+MAX_RUNTIME_BYTES = 18_500_000
+API = "172.17.4.101:6443"
+TLS_CLIENTS = (
+    f"curl -sSk https://{API}/version",
+    f"wget https://{API}/version",
+    f"ab https://{API}/version",
+    f"httping -c 1 https://{API}/version",
+    "podwire trace node-0 https://10.3.0.1/version",
+)
+# With RBAC, a valid token is forbidden (403), and a changed one is unauthorized (401).
+IN_CLUSTER = """
+kubectl run tools --image=nicolaka/netshoot -- sleep infinity
+kubectl wait --for=condition=Ready pod/tools
+T=$(kubectl exec tools -- cat /var/run/secrets/kubernetes.io/serviceaccount/token)
+for token in $T ${T}A $(echo $T | sed 's/[.]e/.f/'); do
+  kubectl exec tools -- curl -s -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $token" \
+    http://10.3.0.1:443/api/v1/namespaces/default/pods/tools
+done"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("site")
+    reports: list[str] = []
+    write_runtime(directory, reports.append)
+    assert not [each for each in reports if "cannot" in each]
+    return directory
+
+
+def test_the_runtime_is_small_and_has_the_licenses(site: Path) -> None:
+    assert sum(path.stat().st_size for path in site.glob("runtime/*")) < MAX_RUNTIME_BYTES
+    licenses = (site / "runtime/LICENSES.txt").read_text()
+    for name in ("Pyodide", "RE2JS", "aiohttp", "yarl", "protobuf", "podwire"):
+        assert len(licenses.partition(f"==== {name} ")[2].partition("\n====")[0]) > 400, name
+
+
+@pytest.mark.parametrize("name", catalog.NAMES if IS_THOROUGH else ["dns"])
+def test_a_lesson_passes_verify(site: Path, name: str) -> None:
+    (reported,) = in_pyodide(site, ["verify", name])
+    assert "the checks still pass after the pods are recreated" in reported
+
+
+@pytest.mark.parametrize("name", catalog.NAMES if IS_THOROUGH else ["gossip"])
+def test_a_lesson_prints_the_same_as_on_linux(site: Path, name: str) -> None:
+    (outputs,) = in_pyodide(site, ["lesson_transcript", name])
+    assert outputs == scenarios.lesson_transcript(name)
+    assert outputs[-1] == "solved"
+
+
+def test_errors_are_the_same_as_on_linux(site: Path) -> None:
+    cluster, lines = "{nodes: 2, network: calico, dns: false}", list(ON_NODE)
+    (outputs,) = in_pyodide(site, ["commands", cluster, lines])
+    assert outputs == scenarios.commands(cluster, lines)
+    assert "Connection refused" in outputs[1]
+
+
+def test_what_the_browser_lacks_is_named_and_the_rest_works(site: Path) -> None:
+    slow_pattern = f"echo {'a' * 40} | grep -E '(a*)*b'"
+    weave = json.dumps({"nodes": 2, "network": "weave", "rbac": True})
+    (*failures, tokens, grep), encrypted = in_pyodide(
+        site,
+        ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, slow_pattern]],
+        ["encryption"],
+    )
+    for output in failures:
+        assert NO_TLS.lower() in output.lower()
+        assert not output.endswith("[0]")
+    assert tokens.endswith("403 401 401 [0]")
+    assert "it requires too much backtracking" in grep
+    assert encrypted == [
+        f"{x} is not available in the browser" for x in ("cryptography", "encryption")
+    ]
+
+
+def test_go_regular_expressions_match_as_on_linux(site: Path) -> None:
+    atoms = (
+        r"a b é . \. \d \pL \w [a-c] [^a] [[:alpha:]] (a|b) (?P<n>b) (c)? (?i:A) ^ $ \z \b \Q.\E"
+    )
+    rng = random.Random(0)
+    patterns = [
+        "".join(
+            atom + rng.choice(["", "", "*", "+", "?", "*?", "{1,2}"])
+            for atom in rng.sample(atoms.split(), rng.randint(1, 4))
+        )
+        for _ in range(300)
+    ]
+    patterns += ["(a", "a)", "[a", "a**", "*", "(?=a)", r"(a)\1", "a{1001}", "[b-a]", "\\", r"\C"]
+    patterns += ["(a*)*b", r"(?:\pL{1000}){1000}"]
+    texts = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
+    (results,) = in_pyodide(site, ["regexps", patterns, texts])
+    expected = scenarios.regexps(patterns, texts)
+    assert [pair for pair in zip(results, expected, strict=True) if pair[0] != pair[1]] == []

@@ -1,0 +1,1 @@
+"""Runs scripts under Pyodide in Node.js; the scripts here also run on CPython."""

@@ -1,0 +1,48 @@
+"""The files that a site gets, and an export without Node.js."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import zipfile
+from typing import TYPE_CHECKING
+
+import pytest
+
+import podwire.emulator
+from podwire.emulator.learn.site import bundle, npm, sources
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@pytest.mark.slow
+def test_only_pure_files_are_collected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("tcp.py", "tcp.cpython-313-x86_64-linux-gnu.so", "compiled.x.sha256", ".tcp.swp"):
+        (tmp_path / name).touch()
+    monkeypatch.setattr(podwire.emulator, "__path__", [str(tmp_path)])
+    files, _ = sources.collect()
+    assert [name for name in files if "/emulator/" in name] == ["podwire/emulator/tcp.py"]
+    assert {"yarl/__init__.py", "podwire/agents/gossip/protocol.yaml"} <= files.keys()
+    assert [name for name, data in files.items() if data.startswith(b"\x7fELF")] == []
+
+
+def test_without_node_the_site_has_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    package = tmp_path / "package"
+    (package / "build").mkdir(parents=True)
+    for name in "pyodide.mjs pyodide.asm.mjs pyodide.asm.wasm build/index.js LICENSE".split():  # noqa: SIM905
+        (package / name).touch()
+    (package / "pyodide-lock.json").write_text("{}")
+    zipfile.ZipFile(package / "python_stdlib.zip", "w").close()
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.setattr(npm, "fetch", lambda _: package)
+    monkeypatch.setattr(sources, "collect", lambda: ({"a.py": b"x = 1"}, {}))
+    npm.cache_directory().mkdir(parents=True)
+    reports: list[str] = []
+    for _ in range(2):  # the slower archive is not cached
+        bundle.write_runtime(tmp_path / "site", reports.append)
+    assert ["not installed; the site works, but starts more slowly" in x for x in reports] == [1, 1]
+    (archive,) = (tmp_path / "site/runtime").glob("*.bin")
+    index, _, content = gzip.decompress(archive.read_bytes()).partition(b"\n")
+    assert (json.loads(index)[0], content[:5]) == (["a.py", 5], b"x = 1")
