@@ -265,7 +265,7 @@ if __name__ == "__main__":
 
     # All of it: `up` and the components that it starts import nearly everything.
     for module in pkgutil.walk_packages(podwire.__path__, f"{podwire.__name__}."):
-        if not module.name.endswith(".__main__"):
+        if not module.name.endswith(".__main__") and ".emulator.browser." not in module.name:
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
     from podwire.emulator.base.cpython import code_layout, immortal, profile_file
