@@ -22,6 +22,10 @@ PREFIX: Final = "/course/networks/"
 WAIT_S: Final = 280.0
 MAP: Final = "document.querySelector('iframe').contentDocument"
 SCREEN: Final = "document.querySelector('.xterm-rows').innerText"
+# The seconds on the cluster's clock.
+ELAPSED: Final = (
+    "document.querySelector('#cluster-clock').textContent.split(':').reduce((m, s) => 60 * m + +s)"
+)
 _numbers: Final = itertools.count()
 
 

@@ -3,6 +3,7 @@
 ``python -m tests.bench.learn.bench_page [LESSON ...]``
 
 CPU time is that of all of the browser's processes, which draw without a GPU and without animations.
+The idle share is per second of the cluster's clock, which falls behind on a busy machine.
 """
 
 from __future__ import annotations
@@ -12,14 +13,26 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.learn.site.export import export
 from tests.support.browser import browser
-from tests.support.lesson_page import on_map, serving, until_prompt, usage
+from tests.support.lesson_page import ELAPSED, on_map, serving, until_prompt, usage
 
-SETTLE_S: Final = 10.0
-IDLE_S: Final = 20.0
+if TYPE_CHECKING:
+    from tests.support.browser import Page
+
+SETTLE_S: Final = 15
+IDLE_S: Final = 20
+
+
+async def wait(page: Page, seconds: int) -> int:
+    """Wait for at least this much of the cluster's time, and return how much has passed."""
+    start = await page.evaluate(ELAPSED)
+    await asyncio.sleep(seconds)
+    while (passed := await page.evaluate(ELAPSED) - start) < seconds:
+        await asyncio.sleep(1)
+    return int(passed)
 
 
 async def measure(folder: Path, lesson: str) -> None:
@@ -30,14 +43,14 @@ async def measure(folder: Path, lesson: str) -> None:
         await until_prompt(page)
         prompt_s, _ = await usage(page)
         await on_map(page, "[data-connection=live]")
-        await asyncio.sleep(SETTLE_S)
+        await wait(page, SETTLE_S)
         settled_s, _ = await usage(page)
-        await asyncio.sleep(IDLE_S)
+        passed_s = await wait(page, IDLE_S)
         idle_s, megabytes = await usage(page)
     print(
         f"{lesson}: {sum(server.sizes.values()) / 1e6:.1f} MB to download, "
         f"{prompt_s - before_s:.1f} s of CPU until the prompt, {megabytes:.0f} MB of memory, "
-        f"{(idle_s - settled_s) / IDLE_S:.1%} of a core when idle"
+        f"{(idle_s - settled_s) / passed_s:.1%} of a core when idle"
     )
 
 

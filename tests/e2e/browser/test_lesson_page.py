@@ -11,6 +11,7 @@ import pytest_asyncio
 from podwire.emulator.cli.main import main
 from tests.support.browser import CHROMIUM, browser
 from tests.support.lesson_page import (
+    ELAPSED,
     MAP,
     SCREEN,
     WAIT_S,
@@ -42,7 +43,6 @@ MARKUP = "<img src=x onerror=alert(1)> <b>bold</b> &amp; </script>"
 FAULT = ".picture [data-finding]"
 HEALTHY = "[data-connection=live]:has(.healthy):not(:has(.picture [data-finding]))"
 SOLVED = "[...document.querySelectorAll('.card.solved')].map((each) => each.hash)"
-CLOCK_MINUTES = "parseInt(document.querySelector('#cluster-clock').textContent)"
 # Reports a lesson as solved, for the tests that need no cluster.
 SOLVING_WORKER = """onmessage = ({ data }) => {
   if (data.type === "start") postMessage({ type: "ready" });
@@ -129,10 +129,10 @@ async def use_playground(page: Page) -> None:
     await on_map(page, ".faults li")
     assert (await run(page, "podwire heal"))[0] == 0
     await on_map(page, HEALTHY)
-    minutes = await page.evaluate(CLOCK_MINUTES)
+    seconds = await page.evaluate(ELAPSED)
     await page.click("#skip")
     await page.until("!document.querySelector('#skip').disabled", WAIT_S)
-    await page.until(f"{CLOCK_MINUTES} > {minutes}", 10)
+    await page.until(f"{ELAPSED} >= {seconds + 60}", 30)
 
 
 async def test_a_learner_solves_three_lessons(page: Page, server: Server) -> None:
