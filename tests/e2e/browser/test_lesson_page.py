@@ -99,6 +99,7 @@ async def solve_services(page: Page) -> None:
     await page.press("Enter")
     text = await page.until("document.querySelector('.editor textarea').value", WAIT_S)
     await page.type(".editor textarea", text.replace("website", "web").replace("8080", "80"))
+    await page.press("Escape")  # keeps the changes
     await page.click(".editor button", "Save")
     await page.until(f"{SCREEN}.includes('edited')", WAIT_S)
     assert await check(page) == "solved"

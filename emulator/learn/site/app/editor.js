@@ -19,6 +19,8 @@ export function openEditor({ name, text }, onClose) {
     dialog.remove();
     onClose(dialog.returnValue === "save" ? field.value : null);
   };
+  // Users of vi press Escape out of habit, and would lose their changes.
+  const oncancel = (event) => field.value !== text && event.preventDefault();
   const buttons = h(
     "div",
     { class: "controls" },
@@ -27,7 +29,7 @@ export function openEditor({ name, text }, onClose) {
   );
   const dialog = h(
     "dialog",
-    { class: "editor", "aria-label": "Editor", onclose },
+    { class: "editor", "aria-label": "Editor", onclose, oncancel },
     h("h2", {}, name),
     field,
     buttons,

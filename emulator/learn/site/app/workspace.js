@@ -101,7 +101,7 @@ export class Workspace {
   /** @param {{text: string, done?: number, total?: number}} progress */
   #showProgress({ text, done = 0, total }) {
     setText(this.#step, text);
-    if (total) this.#progress.value = done / total;
+    if (done && total) this.#progress.value = done / total;
     else this.#progress.removeAttribute("value");
   }
 
