@@ -22,7 +22,8 @@ from tests.support.lesson_page import ELAPSED, on_map, serving, until_prompt, us
 if TYPE_CHECKING:
     from tests.support.browser import Page
 
-SETTLE_S: Final = 15
+# The map polls less often from half a minute after the last change.
+SETTLE_S: Final = 40
 IDLE_S: Final = 20
 
 
