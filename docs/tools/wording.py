@@ -62,6 +62,7 @@ TESTS: Final = "tests/"
 FROZEN_TESTS: Final = "tests/released/interface-"
 OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
+WEB_PAGES: Final = (DASHBOARD, "emulator/learn/site/app/")
 # Modules whose public docstrings users read in the reference or with help().
 PUBLIC_API: Final = (
     "podwire/__init__.py",
@@ -197,7 +198,7 @@ def user_facing_files(root: Path) -> Iterator[str]:
                 if (
                     name.endswith(_CHECKED_WHOLE)
                     or (name.endswith(".py") and top != "docs" and path != OLD_MODULE_NAMES)
-                    or (name.endswith((".js", ".html")) and path.startswith(DASHBOARD))
+                    or (name.endswith((".js", ".html")) and path.startswith(WEB_PAGES))
                 ):
                     yield path
 
