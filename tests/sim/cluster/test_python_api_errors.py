@@ -72,7 +72,7 @@ async def test_scheduled_faults_of_one_machine_run_in_sequence(podwire_cluster: 
 )
 def test_a_schedule_is_checked_in_advance(entry: dict[str, Any], message: str) -> None:
     with pytest.raises(UsageError, match=rf"schedule\[0\].*{message}"):
-        Cluster().schedule([{"at": "1h", **entry}])
+        Cluster(time="virtual").schedule([{"at": "1h", **entry}])
 
 
 def test_both_names_of_a_node_work_and_events_end_with_the_cluster(tmp_path: Path) -> None:

@@ -17,6 +17,8 @@ FACILITIES: Final = {
     "test_the_table_equals_that_of_a_linux_host": "Linux's numbers, to compare with",
     "test_socket_calls_have_the_results_of_linux": "Linux's sockets, to compare with",
     "test_commands_behave_as_in_the_transcript[[]listings]": "/proc/self/statm, for free",
+    "give_the_same_results[[]nobody_listens]": "a kernel with the imitation's error numbers",
+    "give_the_same_results[[]a_taken_port]": "a kernel with the imitation's error numbers",
 }
 
 
