@@ -304,7 +304,7 @@ def test_a_closed_udp_port_is_reported_to_a_connected_socket() -> None:
         return (await a.spawn(send(), name="send")).errors
 
     errors = simulate(main)
-    assert [type(error) for error in errors] == [ConnectionRefusedError]
+    assert [isinstance(error, ConnectionRefusedError) for error in errors] == [True]
 
 
 def test_writers_are_paused_while_the_reader_does_not_read() -> None:
