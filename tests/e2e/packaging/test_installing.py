@@ -99,7 +99,7 @@ def test_the_wheel_includes_the_web_pages(dist: Path, app: str) -> None:
     assert len(files) > 10
     names = zipfile.ZipFile(wheel).namelist()
     assert files <= {*names}
-    assert not [name for name in names if "xterm" in name or name.endswith((".wasm", ".mjs"))]
+    assert not [name for name in names if "xterm" in name or "pyodide." in name]
 
 
 def test_the_source_archive_has_what_the_wheel_is_made_of(dist: Path, tmp_path: Path) -> None:
