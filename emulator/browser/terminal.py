@@ -22,8 +22,6 @@ MAX_TYPE_AHEAD_CHARS: Final = 256 * 1024
 MAX_PENDING_CHARS: Final = 8192
 # A longer last line of output is not a prompt, and is not redrawn.
 MAX_PROMPT_CHARS: Final = 1024
-# A shell clears the interrupt when it reads a line, so Ctrl-C must not overtake that line.
-INTERRUPT_DELAY_S: Final = 0.001
 _CLEAR_SCREEN: Final = "\x1b[H\x1b[2J"
 
 
@@ -145,7 +143,8 @@ class Terminal:
             self._submit(f"{INTERRUPT}\n")
         else:
             self._prompt = None
-            asyncio.get_running_loop().call_later(INTERRUPT_DELAY_S, self.interrupt.set)
+            # A shell clears the interrupt when it reads a line, so let it read a pending one.
+            asyncio.get_running_loop().call_soon(self.interrupt.set)
 
     def _end_line(self, echo: str, *, remember: bool) -> None:
         self._pending += self._editor.finish(remember=remember)

@@ -121,6 +121,15 @@ def test_ctrl_c_directly_after_a_line_interrupts_it(playground: Page) -> None:
     assert "^C" in playground.type("\x03")
 
 
+@pytest.mark.parametrize("command", ["podwire diagnose", "seq 3 | wc -l"])
+def test_ctrl_c_interrupts_a_command_that_takes_no_virtual_time(
+    playground: Page, command: str
+) -> None:
+    playground.send("input", data=f"{command}; echo $((6 * 7))\r")
+    assert "42" not in playground.type("\x03")
+    assert "\n49\n" in playground.run("sleep 0.1; echo $((7 * 7))")[1]
+
+
 def test_time_passes_during_a_busy_loop(playground: Page) -> None:
     assert playground.run("timeout 0.2 sh -c 'while :; do :; done'")[0] == 124
 
