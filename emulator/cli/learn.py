@@ -53,6 +53,8 @@ def run(args: argparse.Namespace) -> int:
     if args.what == "verify":
         return _verify(args.lessons or catalog.NAMES)
     if args.lessons:
+        if args.what not in ACTIONS:
+            catalog.read_source(args.what)  # a mistyped action is the better explanation
         raise UsageError(
             f"unexpected argument {args.lessons[0]!r}: pass one lesson or one action, as in "
             "'podwire learn overlay' or 'podwire learn hint'"
@@ -193,6 +195,8 @@ def _export(args: argparse.Namespace) -> int:
     from podwire.emulator.learn.site.export import export
 
     directory, *files = args.lessons
+    if directory.lower().endswith((".yaml", ".yml")) and not Path(directory).is_dir():
+        raise UsageError(f"{directory}: not a directory; the directory comes before the lessons")
     count = export(Path(directory), files, lambda line: print(line, file=sys.stderr, flush=True))
     serve = Command("python3 -m http.server 8000 --bind 127.0.0.1", (f"--directory={directory}",))
     print(f"Exported {count} lessons and the playground. Publish the directory, or try it with")

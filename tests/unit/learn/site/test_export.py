@@ -67,6 +67,7 @@ def test_own_lessons_come_first(here: Path, capsys: pytest.CaptureFixture[str]) 
         ("", "export needs a directory"),
         ("site --name a", "--name does not apply to export"),
         ("a.yaml", "a.yaml: not a directory"),
+        ("missing.yaml", "missing.yaml: not a directory"),
         ("more", "more: not empty, and not an earlier export"),
         ("site missing.yaml", "missing.yaml: No such file"),
         ("site overlay", "overlay: every export has the built-in lessons"),
