@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import json
 import random
+import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.agents.apiserver.proxy import nodeproxy
+from podwire.agents.kubelet.api import server as kubelet_server
+from podwire.agents.node import boot
 from podwire.emulator.base.tls.support import NO_TLS
 from podwire.emulator.learn import catalog
 from podwire.emulator.learn.site.bundle import write_runtime
+from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
 from tests.support.effort import USUAL, examples
 from tests.support.macos.transcript import ON_NODE
 from tests.support.pyodide import scenarios
@@ -23,6 +28,9 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
 
 # Each lesson takes up to a minute, so only `make thorough` runs them all.
 IS_THOROUGH = examples(USUAL) >= USUAL
+# A run also depends on the version of Python: in 3.11, requests are handled in another order, which
+# changes random names and addresses.
+COMPARES_ALL = IS_THOROUGH and sys.version_info >= (3, 13)
 # The page's own files and the lessons get the rest of 20 MB.
 MAX_RUNTIME_BYTES = 18_500_000
 API = "172.17.4.101:6443"
@@ -66,7 +74,16 @@ def test_a_lesson_passes_verify(site: Path, name: str) -> None:
     assert "the checks still pass after the pods are recreated" in reported
 
 
-@pytest.mark.parametrize("name", catalog.NAMES if IS_THOROUGH else ["gossip"])
+@pytest.fixture
+def plain_http(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reach the API server and kubelets without TLS, whose handshakes take virtual time."""
+    for module in (boot, kubeconfig, nodeproxy):
+        monkeypatch.setattr(module, "SCHEME", "http")
+    monkeypatch.setattr(kubelet_server, "HAS_TLS", False)
+
+
+@pytest.mark.usefixtures("plain_http")
+@pytest.mark.parametrize("name", catalog.NAMES if COMPARES_ALL else ["gossip"])
 def test_a_lesson_prints_the_same_as_on_linux(site: Path, name: str) -> None:
     (outputs,) = in_pyodide(site, ["lesson_transcript", name])
     assert outputs == scenarios.lesson_transcript(name)
