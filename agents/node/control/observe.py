@@ -121,7 +121,7 @@ class Observer:
         ]
 
     async def routes_to(self, call: Call) -> dict[str, list[str]]:
-        """Return each address's matching routes, most specific first; for earlier releases."""
+        """Serve ``NodeClient.routes_to``."""
         found: dict[str, list[str]] = {}
         for address in call.param("addresses", list):
             ip = parse_address(address)

@@ -79,7 +79,7 @@ class Tracer:
     # Traces
 
     async def trace_arm(self, call: Call) -> None:
-        """Start recording the steps of one probe; for earlier releases."""
+        """Serve ``NodeClient.trace_arm``."""
         self._arm(_parse(call.param("probe", dict)), 0.0)
 
     async def trace_arm_all(self, call: Call) -> float:
@@ -89,7 +89,7 @@ class Tracer:
         return self._kernel.clock()
 
     async def trace_collect(self, call: Call) -> list[Step]:
-        """Stop recording, and return the steps since ``trace_arm``; for earlier releases."""
+        """Serve ``NodeClient.trace_collect``."""
         return self._collect(next(reversed(self._traces))) if self._traces else []
 
     async def trace_collect_all(self, call: Call) -> list[list[Step]]:

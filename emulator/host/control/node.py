@@ -158,6 +158,14 @@ class NodeClient(TypedClient):
         """Yield the routing protocol's events about all other peers; ``now`` 0 keeps its clock."""
         return self._stream(NodeMethod.PROTOCOL, now=now, ignored=ignored)
 
+    async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
+        """Return the prefixes of the routes that match each address, most specific first.
+
+        The default route and blackhole routes are included.
+        """
+        routes = await self._call(NodeMethod.ROUTES_TO, addresses=addresses)
+        return cast("dict[str, list[str]]", routes)
+
     async def probe_plan(
         self, src: str, dst: str, port: int, udp: bool = False, question: str = ""
     ) -> PlannedProbe:
@@ -170,10 +178,18 @@ class NodeClient(TypedClient):
         )
         return cast("PlannedProbe", probe)
 
+    async def trace_arm(self, probe: PlannedProbe) -> None:
+        """Start recording the steps of a probe on this node."""
+        await self._call(NodeMethod.TRACE_ARM, probe=probe)
+
     async def probe(self, probe: PlannedProbe, timeout_s: float) -> ProbeOutcome:
         """Send a probe that this node has prepared, and wait for the response."""
         outcome = await self._call(NodeMethod.PROBE, probe=probe, timeout_s=float(timeout_s))
         return cast("ProbeOutcome", outcome)
+
+    async def trace_collect(self) -> list[Step]:
+        """Stop recording, and return the steps since ``trace_arm``."""
+        return cast("list[Step]", await self._call(NodeMethod.TRACE_COLLECT))
 
     async def trace_arm_all(self, probes: Sequence[PlannedProbe], timeout_s: float) -> float | None:
         """Start recording the steps of probes that will wait for ``timeout_s``.
@@ -355,6 +371,10 @@ class NodeClient(TypedClient):
     async def set_faults(self, message: FaultMessage) -> list[PodReport]:
         """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
         return cast("list[PodReport]", await self._call(NodeMethod.SET_FAULTS, message=message))
+
+    async def read_cuts(self) -> None:
+        """Apply the cluster's stored link faults."""
+        await self._call(NodeMethod.READ_CUTS)
 
     async def incident_obstacle(self, incident: str) -> str:
         """Return why an incident has no effect on this node at present, or ""."""
