@@ -35,7 +35,7 @@ KEEPER: Final = (
     sys.executable,
     "-c",
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
-    "from podwire.emulator.cluster.client.program_pods import main; sys.exit(main())",
+    "from podwire.emulator.cluster.client.program_keeper import main; sys.exit(main())",
     IMPORT_ROOT,
 )
 
