@@ -52,13 +52,14 @@ open("/proc/self/statm")
     assert "FileNotFoundError" in err
 
 
-def test_failing_commands_print_the_same_as_on_linux() -> None:
+def test_failing_commands_print_the_same_as_on_linux(tmp_path: Path) -> None:
     script = ROOT / "tests/support/macos/transcript.py"
-    code, out, err = on_linux = python(script, on_macos=False)
+    # The shared home has other tests' real-time clusters, whose leftovers need Linux to be removed.
+    code, out, err = on_linux = python(script, on_macos=False, PODWIRE_HOME=tmp_path)
     assert (code, err) == (0, "")
     for text in ("refused (111)", "Connection timed out (110)", "Directory not empty", "[138]"):
         assert text in out
-    assert python(script) == on_linux
+    assert python(script, PODWIRE_HOME=tmp_path) == on_linux
 
 
 def test_users_code_under_the_plugin() -> None:
