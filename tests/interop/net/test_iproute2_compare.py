@@ -14,7 +14,7 @@ import pytest
 
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.userland.shell.run import run_command
-from tests.support.net.families import ENABLE_IPV6, VERSIONS, in_version
+from tests.support.net.families import AWAIT_NEW_ADDRESSES, ENABLE_IPV6, VERSIONS, in_version
 from tests.support.net.kernel_timers import KernelTimers
 from tests.support.programs.shells import memory, place
 
@@ -66,7 +66,7 @@ def both_outputs(setup: str, commands: list[str], version: int) -> tuple[str, st
     )
     first = ENABLE_IPV6 if version == 6 else "sysctl -qew net.ipv6.conf.default.disable_ipv6=1"
     script = f"{first}\n{in_version(setup + script, version)}"
-    ours, real = emulated(script), in_new_netns(script).stdout
+    ours, real = emulated(script), in_new_netns(AWAIT_NEW_ADDRESSES + script).stdout
     assert f"# {len(commands) - 1}\n" in real
     return ours, real
 

@@ -11,6 +11,15 @@ ENABLE_IPV6: Final = (
     "sysctl -qw net.ipv6.conf.default.disable_ipv6=0 net.ipv6.conf.default.accept_dad=0"
     " net.ipv6.conf.default.accept_ra=0"
 )
+# For scripts on Linux: even without duplicate address detection, a new address is tentative until a
+# kernel thread has run.  On a device without a carrier, it stays so.
+AWAIT_NEW_ADDRESSES: Final = """ip() {
+    command ip "$@" || return
+    case "$*" in *'addr add'* | *' up')
+        while command ip -6 addr show tentative | grep -q LOWER_UP; do sleep 0.01; done
+    esac
+}
+"""
 _ADDRESS: Final = re.compile(r"\b(\d+)\.(\d+)\.(\d+)\.([\w$]+)(?:/(\d+))?")
 _WORDS: Final = (
     (r"\bip((?: -n \w+| -[a-z]+)*) (r|route|rule)\b", r"ip\1 -6 \2"),
