@@ -305,12 +305,13 @@ def test_the_pods_of_a_stateful_set_have_names_and_are_replaced(run: Run) -> Non
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, (stop := asyncio.Event()).set)
         own = socket.gethostname()
         await asyncio.start_server(greet, port=7000)
-        while not any(each[0] == own for each in greetings):
+        while True:
             with contextlib.suppress(ConnectionError):
                 peer = f"raft-{1 - int(own[-1])}.raft"
                 reader, writer = await asyncio.open_connection(peer, 7000)
                 greetings.append((own, (await reader.read()).decode()))
                 writer.close()
+                break
             await asyncio.sleep(0.05)
         await stop.wait()
 
