@@ -28,6 +28,8 @@ import { toolbarView } from "./toolbar.js";
 // The intervals between drawings of the ring, and of everything else.
 const ANIMATION_MS = 33;
 const PANELS_MS = 250;
+// Unless the ring or a replay is running, only clocks and countdowns change between frames.
+const CLOCKS_MS = 1000;
 const NOTICE_MS = 8000;
 const REDUCED_MOTION = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -46,7 +48,9 @@ export class MapView {
   #drawn = null;
   #drawnAtMs = 0;
   #notice = { text: "", untilMs: 0 };
-  #tickedAtMs = performance.now();
+  #tickedAtMs = 0;
+  #ticks = { timer: 0, intervalMs: 0 };
+  #signal;
   #player;
   #cluster;
   #timeline;
@@ -58,6 +62,7 @@ export class MapView {
    * @param {Cluster | null} cluster
    */
   constructor(player, signal, cluster) {
+    this.#signal = signal;
     this.#player = player;
     this.#cluster = cluster;
     this.#timeline = timelineView(player, {
@@ -84,8 +89,7 @@ export class MapView {
       h("aside", { class: "side" }, this.#tabs.list, this.#tabs.panels, cluster?.outcome),
     );
     addEventListener("keydown", (event) => this.#press(event), { signal });
-    const ticks = setInterval(() => this.#tick(), ANIMATION_MS);
-    signal.addEventListener("abort", () => clearInterval(ticks));
+    signal.addEventListener("abort", () => clearInterval(this.#ticks.timer));
     const resizes = new ResizeObserver(() => this.#drawRing());
     resizes.observe(this.#protocol.element);
     signal.addEventListener("abort", () => resizes.disconnect());
@@ -159,6 +163,15 @@ export class MapView {
     } else this.change({ opened: "" });
   }
 
+  #scheduleTicks() {
+    const { isLive, isPlaying, view } = this.#player;
+    const intervalMs = isPlaying || (isLive && view === "protocol") ? ANIMATION_MS : CLOCKS_MS;
+    if (intervalMs === this.#ticks.intervalMs || this.#signal.aborted) return;
+    clearInterval(this.#ticks.timer);
+    this.#ticks = { timer: setInterval(() => this.#tick(), intervalMs), intervalMs };
+    this.#tickedAtMs = performance.now();
+  }
+
   #tick() {
     const nowMs = performance.now();
     const { isLive, isPlaying } = this.#player;
@@ -194,6 +207,7 @@ export class MapView {
     const { frame, isCurrent } = player.history.frameAt(player.isLive ? Infinity : player.time);
     const isRing = query.view === "protocol" && Boolean(frame?.protocol);
     player.view = isRing ? "protocol" : "cluster";
+    this.#scheduleTicks();
     const { connection, warning } = this.#health(frame, isCurrent);
     Object.assign(this.element.dataset, { connection, view: player.view });
     setText(this.#warning, this.#drawnAtMs < this.#notice.untilMs ? this.#notice.text : warning);
