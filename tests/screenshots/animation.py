@@ -84,8 +84,7 @@ async def render(recording: Recording, profile: Path) -> list[tuple[Image.Image,
     frames = []
     steps = [*recording.steps, (recording.lines[-1]["now"], "")]
     async with application(profile) as page:
-        features = [{"name": "prefers-reduced-motion", "value": "no-preference"}]
-        await page.call("Emulation.setEmulatedMedia", features=features)
+        await page.use_animations()
         await show(page, recording.lines)
         box = await page.evaluate(CAPTION)
         for (start, title), (end, _) in itertools.pairwise(steps):

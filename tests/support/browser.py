@@ -208,6 +208,10 @@ class Page:
         feature = {"name": "prefers-color-scheme", "value": scheme}
         await self.call("Emulation.setEmulatedMedia", features=[feature])
 
+    async def use_animations(self) -> None:
+        features = [{"name": "prefers-reduced-motion", "value": "no-preference"}]
+        await self.call("Emulation.setEmulatedMedia", features=features)
+
     async def use_width(self, width: int, height: int = 800, scale: int = 1) -> None:
         """Resize the window; ``scale`` is the number of device pixels per CSS pixel."""
         size = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}

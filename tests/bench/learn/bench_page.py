@@ -2,7 +2,7 @@
 
 ``python -m tests.bench.learn.bench_page [LESSON ...]``
 
-CPU time is that of all of the browser's processes, which draw without a GPU and without animations.
+CPU time is that of all of the browser's processes, which draw without a GPU.
 The idle share is per second of the cluster's clock, which falls behind on a busy machine.
 """
 
@@ -39,6 +39,7 @@ async def wait(page: Page, seconds: int) -> int:
 async def measure(folder: Path, lesson: str) -> None:
     async with serving(folder / "site") as server, browser(folder / f"browser-{lesson}") as page:
         await page.use_width(1280, 720)
+        await page.use_animations()
         before_s, _ = await usage(page)
         await page.go(f"{server.url}#{lesson}")
         await until_prompt(page)

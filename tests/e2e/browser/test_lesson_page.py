@@ -105,8 +105,22 @@ async def solve_services(page: Page) -> None:
     assert await check(page) == "solved"
 
 
+async def watch_without_input(page: Page) -> None:
+    """The dashes of the dropped probes move smoothly only while somebody uses the page."""
+    await page.use_animations()
+    dashes = f"{MAP}.getAnimations()[0]"
+    [paused_at] = await page.until(
+        f"{dashes}?.playState === 'paused' && !{dashes}.pending && [{dashes}.currentTime]", WAIT_S
+    )
+    await page.until(f"{dashes}?.playState === 'paused' && {dashes}.currentTime > {paused_at} + 1")
+    await page.click(".xterm-screen")
+    await page.until(f"{dashes}?.playState === 'running'")
+    await page.call("Emulation.setEmulatedMedia", features=[])
+
+
 async def solve_gossip(page: Page) -> None:
     await on_map(page, FAULT)
+    await watch_without_input(page)
     assert "failed" in (await run(page, "podwire exec node-0 -- serf members"))[1]
     assert await check(page) == "failed"
     await press_on_map(page, "#views [data-view=protocol]")

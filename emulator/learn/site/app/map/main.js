@@ -2,6 +2,7 @@
 
 import { network } from "./pages/network.js";
 import { collapsePanel, coverStatus } from "./panel.js";
+import { restWithoutInput } from "./resting.js";
 import { h } from "./view/elements.js";
 
 if (frameElement) {
@@ -9,11 +10,14 @@ if (frameElement) {
   const copyTheme = () => (document.documentElement.dataset.theme = page.dataset.theme);
   const themes = new MutationObserver(copyTheme);
   themes.observe(page, { attributeFilter: ["data-theme"] });
-  // The observer would keep this frame and its history in memory.
-  addEventListener("pagehide", ({ persisted }) => persisted || themes.disconnect());
+  // An observer or a listener on the page would keep this frame and its history in memory.
+  const removal = new AbortController();
+  removal.signal.addEventListener("abort", () => themes.disconnect());
+  addEventListener("pagehide", ({ persisted }) => persisted || removal.abort());
   copyTheme();
   const map = network([], new AbortController().signal);
   collapsePanel(map);
+  restWithoutInput(map, removal.signal);
   if (/** @type {any} */ (frameElement).isLesson) coverStatus(map);
   document.body.replaceChildren(h("main", {}, map));
 } else location.replace("../index.html");
