@@ -16,8 +16,10 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from podwire.emulator.userland.nginx.programs import Master
+from podwire.emulator.userland.shell.run import run_command
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 from tests.support.certificates import names_in, trusting
+from tests.support.programs.shells import memory, place
 from tests.unit.userland.nginx.test_programs import Pod
 
 if TYPE_CHECKING:
@@ -85,6 +87,19 @@ def test_each_server_shows_its_own_certificate(pod: Pod) -> None:
     assert "\r\nLocation: https://a.test/new\r\n" in ask(pod, "a.test", "/old")[1]
     plain = pod.ask("80", b"GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
     assert plain.endswith(b"\r\n\r\nhttp")
+
+
+def test_httping_uses_tls_for_an_https_url(pod: Pod) -> None:
+    pod.run({SITE: SERVERS, **certificates("a", "b")})
+
+    async def httping(url: str) -> str:
+        context = place(memory())
+        context.network = pod.network
+        await run_command(context, ["httping", "-c1", "-s", url])
+        return context.stdout.text
+
+    assert " 200 OK\n" in pod.loop.run_until_complete(httping("https://127.0.0.1/"))
+    assert "1 connects, 0 ok" in pod.loop.run_until_complete(httping("https://127.0.0.1:80/"))
 
 
 def test_a_reload_takes_a_new_certificate(pod: Pod) -> None:
