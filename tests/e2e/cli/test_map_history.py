@@ -5,7 +5,9 @@ from __future__ import annotations
 import base64
 import gzip
 import json
+import math
 import os
+import random
 import re
 from typing import TYPE_CHECKING
 
@@ -32,6 +34,33 @@ pytestmark = [
 
 HOSTILE = "</script></text><img src=x onerror=alert(1)><!--"
 DETOUR = """document.querySelector('.detours [data-hops~="node-0"][data-hops~="node-2"]')"""
+# Runs the map's view on a simulated clock, and returns what it shows after each of its ticks.
+WATCH_COUNTDOWN = """async (frame, start, expires_at, draws) => {
+  const { Recorder } = await import("./model/history.js");
+  const { Player } = await import("./model/player.js");
+  const { MapView } = await import("./view/network/map-view.js");
+  const [recorder, stop, original] = [new Recorder(), new AbortController(), setInterval];
+  const seen = [];
+  let [now, tick, intervalMs, drawings] = [start, null, 0, 0];
+  recorder.addFrame({ ...frame, now, timers: [{ key: "", text: "Eviction", expires_at }] });
+  const view = new MapView(new Player(recorder.history, true), stop.signal, {
+    probe: { element: document.createElement("div"), setLive() {} },
+    health: () => (drawings++, { connection: "live", warning: "" }),
+    actor: () => null,
+    advance: () => recorder.advance(now),
+  });
+  window.setInterval = (...args) => void ([tick, intervalMs] = args);
+  view.draw();
+  window.setInterval = original;
+  while (now < start + 10) {
+    now += intervalMs / 1000;
+    if (draws.includes(seen.length)) view.draw();
+    tick();
+    seen.push([now, view.element.querySelector("[role=timer]").textContent]);
+  }
+  stop.abort();
+  return [seen, drawings];
+}"""
 FAULT = "document.querySelector('.faults button')"
 
 
@@ -58,6 +87,22 @@ async def page(ui: Ui, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
         await page.go(ui.url)
         await page.until("document.querySelector('[data-connection=live]')")
         yield page
+
+
+async def test_countdowns_are_exact_with_few_drawings(page: Page) -> None:
+    frame = await page.evaluate("""import("./api/map.js").then(({ MapStream }) => {
+      const stop = new AbortController();
+      const open = (resolve, reject) => new MapStream(stop.signal, resolve, reject).show("layers=");
+      return new Promise(open).finally(() => stop.abort());
+    })""")
+    rng = random.Random(1)
+    for _ in range(10):
+        start, expires_at = rng.uniform(0, 10), rng.uniform(30, 50)
+        arguments = json.dumps([frame, start, expires_at, rng.sample(range(40), 5)])
+        seen, drawings = await page.evaluate(f"({WATCH_COUNTDOWN})(...{arguments})")
+        assert seen == [[now, f"{math.ceil(expires_at - now)} s"] for now, _ in seen]
+        assert len(seen) >= 40
+        assert drawings <= 2 * 11 + 5 + 1  # for the clock, the countdown, and those requested
 
 
 async def test_a_probe_takes_the_chosen_family(page: Page, cluster: Podwire) -> None:

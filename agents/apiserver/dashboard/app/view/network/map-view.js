@@ -28,8 +28,8 @@ import { toolbarView } from "./toolbar.js";
 // The intervals between drawings of the ring, and of everything else.
 const ANIMATION_MS = 33;
 const PANELS_MS = 250;
-// Unless the ring or a replay is running, only clocks and countdowns change between frames.
-const CLOCKS_MS = 1000;
+// Without the ring or a replay, a drawing waits for a clock to change, but at most this long.
+const MAX_UNDRAWN_MS = 2000;
 const NOTICE_MS = 8000;
 const REDUCED_MOTION = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -47,6 +47,7 @@ export class MapView {
   /** @type {import("../../model/map.js").Frame | null} The frame in the picture. */
   #drawn = null;
   #drawnAtMs = 0;
+  #drawnSeconds = "";
   #notice = { text: "", untilMs: 0 };
   #tickedAtMs = 0;
   #ticks = { timer: 0, intervalMs: 0 };
@@ -163,9 +164,20 @@ export class MapView {
     } else this.change({ opened: "" });
   }
 
-  #scheduleTicks() {
+  get #isAnimated() {
     const { isLive, isPlaying, view } = this.#player;
-    const intervalMs = isPlaying || (isLive && view === "protocol") ? ANIMATION_MS : CLOCKS_MS;
+    return isPlaying || (isLive && view === "protocol");
+  }
+
+  /** The whole seconds of all clocks and countdowns. */
+  get #seconds() {
+    const { time, age } = this.#player;
+    const countdowns = (this.#drawn?.timers ?? []).map(({ expires_at }) => expires_at - time);
+    return [Math.floor(time), ...[age, ...countdowns].map(Math.ceil)].join();
+  }
+
+  #scheduleTicks() {
+    const intervalMs = this.#isAnimated ? ANIMATION_MS : PANELS_MS;
     if (intervalMs === this.#ticks.intervalMs || this.#signal.aborted) return;
     clearInterval(this.#ticks.timer);
     this.#ticks = { timer: setInterval(() => this.#tick(), intervalMs), intervalMs };
@@ -174,14 +186,18 @@ export class MapView {
 
   #tick() {
     const nowMs = performance.now();
-    const { isLive, isPlaying } = this.#player;
+    const { isPlaying } = this.#player;
     this.#cluster?.advance();
     this.#player.tick((nowMs - this.#tickedAtMs) / 1000);
     this.#tickedAtMs = nowMs;
     if (document.hidden) return;
+    const undrawnMs = nowMs - this.#drawnAtMs;
     if (isPlaying && !this.#player.isPlaying) this.change({});
-    else if (nowMs - this.#drawnAtMs >= PANELS_MS && (this.#cluster || isPlaying)) this.draw();
-    else if ((isLive || isPlaying) && !REDUCED_MOTION.matches) this.#drawRing();
+    else if (!this.#isAnimated) {
+      const isDue = this.#seconds !== this.#drawnSeconds || undrawnMs >= MAX_UNDRAWN_MS;
+      if (isDue && this.#cluster) this.draw();
+    } else if (undrawnMs >= PANELS_MS) this.draw();
+    else if (!REDUCED_MOTION.matches) this.#drawRing();
   }
 
   #drawRing(withText = false) {
@@ -220,6 +236,7 @@ export class MapView {
     if (!frame) return;
     if (frame !== this.#drawn) this.#scene.update(frame);
     this.#drawn = frame;
+    this.#drawnSeconds = this.#seconds;
     this.#drawRing(true);
     this.#drawPanels(frame, query);
   }
