@@ -116,7 +116,7 @@ export function timelineView(player, { onMove, onView, onSave }) {
       ),
       tree(
         "span",
-        { id: "clock", title: age },
+        { id: "clock", title: age || "The time of day in the cluster" },
         isLive ? clock(time).replace(/\D\d+$/, "") : clock(time),
       ),
       isRecording &&
