@@ -79,9 +79,14 @@ async def press_on_map(page: Page, selector: str) -> None:
 
 async def solve_overlay(page: Page) -> None:
     await on_map(page, FAULT)
+    await press_on_map(page, '.picture [data-key="machine/node-1"][tabindex]')
+    assert await on_map(page, "#panel-details .selection", ".checkVisibility()") == [True]
+    assert await on_map(page, "#panel-details [data-key=Findings]", ".checkVisibility()") == [False]
     await press_on_map(page, "#tab-status")
-    assert await on_map(page, ".findings", ".checkVisibility()") == [False]
+    for giveaway in (".findings", "#announcer"):
+        assert await on_map(page, giveaway, ".checkVisibility()") == [False]
     await press_on_map(page, ".cover button")
+    assert await on_map(page, "#announcer", ".checkVisibility()") == [True]
     await page.until(f"{MAP}.body.innerText.includes('8472')")
     await page.click(".commands button", "kubectl exec client -- curl -sS -m 2 http://10.3.0.80")
     assert (await run(page, ""))[0] == 28

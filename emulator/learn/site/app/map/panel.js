@@ -22,7 +22,7 @@ export function collapsePanel(map) {
       .addEventListener(type, () => currentRoute().query.selected && expand());
 }
 
-/** Hides the Status tab, which names the cause and the remedy, until the learner asks for it. */
+/** Hides the findings, which name the cause and the remedy, until the learner asks for them. */
 export function coverStatus(map) {
   const panel = map.querySelector("#panel-status");
   const onclick = () => {
