@@ -19,6 +19,7 @@ from podwire.emulator.base.commands import (
 )
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
+from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -52,6 +53,7 @@ def directory_of(name: str) -> Path:
     directory = cluster_directory(name)
     cluster = ClusterDirectory(name)
     if not os.path.lexists(directory):
+        require_real_time()
         if cluster.is_held_by_up():
             raise UsageError(
                 f"{directory} was removed while cluster {name!r} was running; the cluster is "

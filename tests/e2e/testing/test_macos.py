@@ -90,11 +90,16 @@ def test_doctor_names_the_alternatives(tmp_path: Path) -> None:
     assert out.endswith(f" {NEEDS_LINUX}\n")
 
 
+def test_the_empty_list_of_clusters_names_the_alternatives(tmp_path: Path) -> None:
+    result = python("-m", "podwire", "list", PODWIRE_HOME=tmp_path)
+    assert result == (0, "", f"there are no clusters; {NEEDS_LINUX}\n")
+
+
 def test_subcommands_reject_real_time_before_they_create_anything(tmp_path: Path) -> None:
     lines = (
         *("up", "start", "demo", "etcd", "controlplane", "node", "learn overlay"),
         *("kind create cluster", "machines", "run --name app -- true", "join node-0 -- true"),
-        "compare --with processes",
+        *("compare --with processes", "status", "env", "ui --no-open", "exec node-0 -- ls"),
     )
     program = "import sys, podwire.command as c; print(*(c.main(x.split()) for x in sys.argv[1:]))"
     _, out, err = python("-c", program, *lines, PODWIRE_HOME=tmp_path / "home", TMPDIR=tmp_path)
