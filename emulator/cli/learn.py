@@ -54,7 +54,7 @@ def run(args: argparse.Namespace) -> int:
         return _verify(args.lessons or catalog.NAMES)
     if args.lessons:
         if args.what not in ACTIONS:
-            catalog.read_source(args.what)  # a mistyped action is the better explanation
+            catalog.read_source(args.what, _WORDS)  # a mistyped action is the better explanation
         raise UsageError(
             f"unexpected argument {args.lessons[0]!r}: pass one lesson or one action, as in "
             "'podwire learn overlay' or 'podwire learn hint'"
@@ -81,7 +81,7 @@ def _list(cluster: str) -> int:
 
 
 def _start(cluster: str, name: str) -> int:
-    source = catalog.read_source(name)
+    source = catalog.read_source(name, _WORDS)
     lesson = parse(source, name)
     current = progress.load(cluster)
     if current is not None and not current.is_solved:
@@ -212,3 +212,4 @@ ACTIONS: Final = {
     "restart": _restart,
     "stop": _stop,
 }
+_WORDS: Final = (*ACTIONS, "verify", "export")

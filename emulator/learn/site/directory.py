@@ -20,7 +20,9 @@ MANIFEST: Final = "podwire-export.json"
 def exported_files(directory: Path) -> dict[str, str]:
     """Return the hashes of an earlier export by path; raises UsageError for other directories."""
     if not os.path.lexists(directory):
-        return {}
+        if (nearest := next(filter(os.path.lexists, directory.absolute().parents))).is_dir():
+            return {}
+        raise UsageError(f"{directory}: {nearest.name} is not a directory; choose another path")
     if not directory.is_dir():
         raise UsageError(f"{directory}: not a directory; the directory comes before the lessons")
     if not any(directory.iterdir()):

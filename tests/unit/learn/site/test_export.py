@@ -67,6 +67,7 @@ def test_own_lessons_come_first(here: Path, capsys: pytest.CaptureFixture[str]) 
         ("", "export needs a directory"),
         ("site --name a", "--name does not apply to export"),
         ("a.yaml", "a.yaml: not a directory"),
+        ("a.yaml/new/site", "a.yaml/new/site: a.yaml is not a directory"),
         ("missing.yaml", "missing.yaml: not a directory"),
         ("more", "more: not empty, and not an earlier export"),
         ("site missing.yaml", "missing.yaml: No such file"),
@@ -89,6 +90,18 @@ def test_bad_input_writes_nothing(
     before = snapshot(here)
     assert main(["learn", "export", *arguments.split()]) == 2
     assert message in capsys.readouterr().err
+    assert snapshot(here) == before
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"), [("exprot site", "export"), ("hnit", "hint"), ("gosip", "gossip")]
+)
+def test_a_misspelled_word_gets_a_suggestion(
+    here: Path, capsys: pytest.CaptureFixture[str], typed: str, meant: str
+) -> None:
+    before = snapshot(here)
+    assert main(["learn", *typed.split()]) == 2
+    assert capsys.readouterr().err.endswith(f"did you mean {meant!r}?\n")
     assert snapshot(here) == before
 
 
