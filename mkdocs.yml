@@ -2,6 +2,8 @@
 site_name: Podwire
 site_description: A multi-process emulator of Kubernetes networking
 site_dir: dist/site
+# Only 404.html needs it: it is served for any path, so its links cannot be relative.
+site_url: !ENV [SITE_URL, null]
 # Links to page.html also work when the site is opened from the file system.
 use_directory_urls: false
 exclude_docs: /tools/

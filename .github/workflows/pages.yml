@@ -20,6 +20,7 @@ jobs:
     timeout-minutes: 20
     permissions:
       contents: read
+      pages: read
     steps:
       - uses: actions/checkout@v4
         with:
@@ -31,7 +32,11 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: "20"
+      - id: pages
+        uses: actions/configure-pages@v5
       - run: make site
+        env:
+          SITE_URL: ${{ steps.pages.outputs.base_url }}
       - uses: actions/upload-pages-artifact@v3
         with:
           path: dist/site

@@ -110,6 +110,14 @@ def test_a_site_without_the_export_has_no_link_to_it(tmp_path: Path) -> None:
     assert re.findall(LESSONS_LINK, (site / "index.html").read_text()) == []
 
 
+def test_the_page_for_unknown_paths_stays_below_the_url_of_the_site(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SITE_URL", "https://example.com/course")
+    text = (build_site(tmp_path, {}) / "404.html").read_text()
+    assert set(re.findall(r'(?:href|src)="(/[^/"]*)', text)) == {"/course"}
+
+
 def test_an_escaped_pipe_in_a_table_has_no_backslash(site: Path) -> None:
     assert "<code>ls | wc</code>" in (site / "index.html").read_text()
 
