@@ -113,13 +113,12 @@ async def solve_services(page: Page) -> None:
 async def watch_without_input(page: Page) -> None:
     """The dashes of the dropped probes move smoothly only while somebody uses the page."""
     await page.use_animations()
-    dashes = f"{MAP}.getAnimations()[0]"
-    [paused_at] = await page.until(
-        f"{dashes}?.playState === 'paused' && !{dashes}.pending && [{dashes}.currentTime]", WAIT_S
-    )
-    await page.until(f"{dashes}?.playState === 'paused' && {dashes}.currentTime > {paused_at} + 1")
-    await page.click(".xterm-screen")
-    await page.until(f"{dashes}?.playState === 'running'")
+    # Flows come and go, so each animation is compared with its own first position.
+    has_stepped = """(each) => each.playState === "paused" && !each.pending
+      && each.currentTime > (each.firstTime ??= each.currentTime) + 1"""
+    await page.until(f"{MAP}.getAnimations().some({has_stepped})", WAIT_S)
+    is_running = f"{MAP}.getAnimations()[0]?.playState === 'running'"
+    await page.until(f"dispatchEvent(new Event('pointermove')) && {is_running}", WAIT_S)
     await page.call("Emulation.setEmulatedMedia", features=[])
 
 
