@@ -48,8 +48,7 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.host.control.reasons import Reason
-from podwire.emulator.net.addr import format_ip, format_mac, parse_address, parse_ip
+from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
@@ -61,7 +60,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.protocol import ProtocolReport
-    from podwire.emulator.host.control.reasons import Question
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
@@ -480,26 +479,16 @@ class GossipNode(NodeNetwork):
         first, *others = self._dataplane.wants(
             lambda name: entries[name].ip_number if name in entries else 0
         )
-        sessions = [
-            reports.member_session(self._member, member, self._address(member), self._now())
-            for member in self._member.members()
-            if member.name != self._own.name and member.state is not MemberState.LEFT
-        ]
+        sessions = reports.member_sessions(self._member, self._address, self._now())
         return [first._replace(sessions=sessions), *others, self._pods.wants()]
 
     def reasons(self, question: Question) -> Iterator[Reason]:
-        """Report that this member has left, if the traffic is that of its pods or to other pods."""
-        name, network = self._own.name, self._machine.config.pod_network
-        ip, own = parse_address(question.address), self._dataplane.in_use(self._subnets.current)
-        is_sender = name == question.path[-1] and any(ip in each for each in network.pod_cidrs)
-        is_affected = is_sender != any(ip in each for each in own)
-        if is_affected and self._member.own.state is MemberState.LEFT:
-            cause = (
-                f"The {GOSSIP} daemon of {name} has left the cluster ('serf leave'), so the other "
-                "nodes have no routes to its pods."
-            )
-            command = "podwire", "exec", name, "--", "systemctl", "restart", GOSSIP
-            yield Reason("session-down", cause, "Make it join again", [command])
+        """Explain what this daemon knows about a failed connection."""
+        from podwire.agents.gossip.parts.reasons import DaemonState, explain
+
+        in_use = self._dataplane.in_use(self._subnets.current)
+        state = DaemonState(self._network, self._member, self._routes, self._subnets, in_use)
+        return explain(question, state, self._now())
 
     def status(self) -> dict[str, Any]:
         """The subnets, the score of Lifeguard and all members."""

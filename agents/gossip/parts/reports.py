@@ -12,7 +12,7 @@ from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.streams import MemberRecord
@@ -36,7 +36,18 @@ def detours(membership: Membership) -> Mapping[str, str]:
     }
 
 
-def member_session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:
+def member_sessions(
+    membership: Membership, address_of: Callable[[MemberRecord], int], now: float
+) -> list[Session]:
+    """Return the state of each other member that has not left as a session."""
+    return [
+        _session(membership, member, address_of(member), now)
+        for member in membership.members()
+        if member.name != membership.own.name and member.state is not MemberState.LEFT
+    ]
+
+
+def _session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:
     """Return the state of a member at the address ``ip`` as a session."""
     suspected = membership.suspicion(member.name)
     helper = membership.helpers.get(member.name)
