@@ -26,6 +26,14 @@ class GossipSettings:
     sync_interval_s: float = 30.0
     # Dead members receive gossip for this long, so that they can refute their death.
     gossip_to_dead_s: float = 30.0
+    # Lifeguard's three parts.  A member that misses responses waits longer for the next ones.
+    local_health: bool = True
+    # A suspicion starts with a long timeout, which each confirmation shortens.
+    dynamic_suspicion: bool = True
+    # A ping to a suspected member carries the suspicion, so that it can refute it immediately.
+    buddy_system: bool = True
+    # False gives memberlist's behavior, without any of Podwire's additions and without detours.
+    extensions: bool = True
 
     def transmit_limit(self, members: int) -> int:
         """How often a message is sent."""
@@ -41,7 +49,7 @@ class GossipSettings:
 
     def expected_confirmations(self, members: int) -> int:
         """How many others should confirm a suspicion; 0 if too few are there to be asked."""
-        wanted = self.suspicion_multiplier - 2
+        wanted = self.suspicion_multiplier - 2 if self.dynamic_suspicion else 0
         return wanted if members - 2 >= wanted else 0
 
     def suspicion_s(self, members: int, expected: int, confirmations: int) -> float:
