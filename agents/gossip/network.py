@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
-from podwire.agents.gossip.core.settings import PROFILES
+from podwire.agents.gossip import protocol_fields
+from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.pod_network import Network, Traffic, require_subnets, same_number
 from podwire.emulator.base.errors import UsageError
 
@@ -31,7 +32,8 @@ class Gossip(Network):
     """Nodes find each other and their pods by gossip.
 
     ``subnet_len`` is the length of a subnet; a node has one or more.  ``serf`` False: nodes are
-    plain members as those of Alertmanager.  ``profile`` is the name of the timings.
+    plain members as those of Alertmanager.  ``settings`` are those of ``profile``, with the
+    cluster file's overrides.
     ``encryption`` is False, True for a generated key, or the keys, the one to encrypt with first.
     """
 
@@ -59,8 +61,10 @@ class Gossip(Network):
         ),
         "profile": (
             "The protocol's timings. `lan`, `wan` and `local` are Serf's profiles; `fast` detects "
-            "a failed node within a second."
+            "a failed node within a second. The fields from `probeInterval` to `gossipToDeadTime` "
+            "override the profile; their defaults here are those of `lan`."
         ),
+        **protocol_fields.DESCRIPTIONS,
         "encryption": (
             "Encrypt gossip messages: `true` for a generated key, a key from `serf keygen`, or a "
             "list of keys of which the first one encrypts."
@@ -71,10 +75,11 @@ class Gossip(Network):
     serf: bool = True
     profile: str = "lan"
     encryption: bool | tuple[bytes, ...] = False
+    settings: GossipSettings = PROFILES["lan"]
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
-        """Read ``subnetLen``, ``serf``, ``profile`` and ``encryption``."""
+        """Read ``subnetLen``, ``serf``, ``encryption``, and ``profile`` with its overrides."""
         # Smaller networks still have room for four nodes.
         subnet_len = fields.number("subnetLen", max(24, min(30, pod_cidr.length + 2)), 16, 30)
         if subnet_len < pod_cidr.length:
@@ -84,12 +89,14 @@ class Gossip(Network):
             )
         keys = {"type": "string"}
         fields.declare("encryption", type=("boolean", "string", "array"), items=keys, minItems=1)
+        profile = fields.choice("profile", "lan", tuple(PROFILES))
         return cls(
             pod_cidr,
             subnet_len,
             fields.boolean("serf", True),
-            fields.choice("profile", "lan", tuple(PROFILES)),
+            profile,
             _keys(fields.get("encryption", False)),
+            protocol_fields.read_settings(fields, PROFILES[profile]),
         )
 
     @classmethod
@@ -142,7 +149,7 @@ class Gossip(Network):
 
     def repeats_s(self, nodes: int) -> float:
         """Members compare all they know, less often in a larger cluster."""
-        return PROFILES[self.profile].sync_every_s(nodes)
+        return self.settings.sync_every_s(nodes)
 
     def node(self, machine: Machine) -> NodeNetwork:
         """The member on one node, its routes and its pods."""

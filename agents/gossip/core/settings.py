@@ -10,6 +10,8 @@ from typing import Final
 SYNC_THRESHOLD: Final = 32
 # The longest wait of a suspicion in shortest ones; memberlist's SuspicionMaxTimeoutMult.
 SUSPICION_RANGE: Final = 6
+# A suspicion expects one confirmation for each step of the multiplier above this value.
+UNCONFIRMED_MULTIPLIER: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +51,9 @@ class GossipSettings:
 
     def expected_confirmations(self, members: int) -> int:
         """How many others should confirm a suspicion; 0 if too few are there to be asked."""
-        wanted = self.suspicion_multiplier - 2 if self.dynamic_suspicion else 0
+        if not self.dynamic_suspicion:
+            return 0
+        wanted = max(0, self.suspicion_multiplier - UNCONFIRMED_MULTIPLIER)
         return wanted if members - 2 >= wanted else 0
 
     def suspicion_s(self, members: int, expected: int, confirmations: int) -> float:

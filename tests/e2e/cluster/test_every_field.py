@@ -22,6 +22,7 @@ import pytest
 from aiohttp import web
 
 import podwire
+from podwire.agents.gossip import protocol_fields
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
@@ -604,6 +605,8 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     files |= {"routed": ROUTED_FILE, "dual": DUAL_FILE, "shared": SHARED_FILE}
     covered = {"network.type", *(path for path, values in choices.items() if len(values) == 1)}
     covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
+    # Their effects take minutes to measure: see tests/sim/networks/test_gossip_settings.py.
+    covered |= {f"network.{path}" for path in protocol_fields.DESCRIPTIONS}
     for group, file in files.items():
         changed = {path for path, value in values_of(file) if value != defaults.get(path, value)}
         covered |= changed & {path for _, paths in CHECKS[group] for path in paths}

@@ -5,11 +5,12 @@ from __future__ import annotations
 import base64
 import logging
 import random
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.settings import PROFILES
+from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
 from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.parts.keys import KeyFile, generated_key
@@ -37,6 +38,42 @@ def test_all_fields_are_read() -> None:
     assert read("encryption: true").encryption is True
 
 
+def test_each_protocol_field_sets_its_setting() -> None:
+    network = read(
+        "probeInterval: 2s, probeTimeout: 250ms, indirectProbes: 0, suspicionMultiplier: 5, "
+        "gossipInterval: 125ms, gossipFanout: 6, retransmitMultiplier: 7, pushPullInterval: 1m, "
+        "gossipToDeadTime: 0, behavior: memberlist"
+    )
+    assert network.settings == GossipSettings(
+        probe_interval_s=2.0,
+        probe_timeout_s=0.25,
+        indirect_probes=0,
+        suspicion_multiplier=5,
+        gossip_interval_s=0.125,
+        gossip_members=6,
+        transmit_multiplier=7,
+        sync_interval_s=60.0,
+        gossip_to_dead_s=0.0,
+        extensions=False,
+    )
+    assert read("lifeguard: {localHealth: false}").settings == GossipSettings(local_health=False)
+    assert read("lifeguard: {buddySystem: false}").settings == GossipSettings(buddy_system=False)
+    without_confirmations = GossipSettings(dynamic_suspicion=False)
+    assert read("lifeguard: {dynamicSuspicion: false}").settings == without_confirmations
+
+
+@pytest.mark.parametrize("profile", PROFILES)
+def test_absent_fields_keep_the_values_of_the_profile(profile: str) -> None:
+    assert read(f"profile: {profile}, lifeguard: {{}}").settings == PROFILES[profile]
+    overridden = read(f"profile: {profile}, gossipFanout: 9").settings
+    assert overridden == replace(PROFILES[profile], gossip_members=9)
+
+
+def test_the_smallest_suspicion_multiplier_expects_no_confirmation() -> None:
+    settings = read("suspicionMultiplier: 1").settings
+    assert settings.suspicion_s(5, settings.expected_confirmations(5), 0) == 1.0
+
+
 @pytest.mark.parametrize(
     ("fields", "reason"),
     [
@@ -45,6 +82,19 @@ def test_all_fields_are_read() -> None:
         ("encryption: []", r"network\.encryption: the list is empty"),
         ("profile: slow", r"network\.profile: 'slow' is not one of lan, wan, local, fast"),
         ("serf: maybe", r"network\.serf: expected true or false"),
+        ("probeInterval: 2", r"network\.probeInterval: 2 is not a duration"),
+        ("gossipInterval: 1ms", r"network\.gossipInterval: '1ms' is not a duration of at least"),
+        ("pushPullInterval: 25h", r"network\.pushPullInterval: must be at most 24h"),
+        ("probeTimeout: 1s", r"network\.probeTimeout: .* than probeInterval \(1s, from the prof"),
+        ("probeInterval: 0.3s", r"network\.probeInterval: probeTimeout \(500ms, from the profile"),
+        ("gossipFanout: 0", r"network\.gossipFanout: must be between 1 and 32, got 0"),
+        ("behavior: serf", r"network\.behavior: 'serf' is not one of podwire, memberlist"),
+        ("lifeguard: false", r"network\.lifeguard: expected a mapping"),
+        ("lifeguard: {buddy: true}", r"network\.lifeguard\.buddy: unknown field"),
+        (
+            "profile: fast, lifeguard: {dynamicSuspicion: true}",
+            r"network\.lifeguard\.dynamicSuspicion: has no effect with a suspicionMultiplier of 2",
+        ),
         ("key: x", r"network\.key: unknown field \(known: .*encryption"),
     ],
 )
