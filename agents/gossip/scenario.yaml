@@ -1,6 +1,7 @@
-# The steps of `podwire demo`. Each runs podwire commands (`run`), waits for events of the daemons (`expect`), and runs
-# more commands (`check`). `match` has regular expressions for an event's fields. The event's own text is printed, or
-# `say` once the newest events of `count` pairs of nodes match.
+# The steps of `podwire demo`. Each creates objects (`apply`), runs podwire commands (`run`), waits for events of the
+# daemons (`expect`), and runs more commands (`check`). The commands must work with the built-in kubectl. `match` has
+# regular expressions for an event's fields. The event's own text is printed, or `say` once the newest events of `count`
+# pairs of nodes match.
 nodes: 7
 steps:
   - text: A node joins, and the update spreads from member to member
@@ -11,13 +12,27 @@ steps:
         count: 7
         say: All 7 other nodes know node-7, and have a route to its pods
   - text: A client on node-0 keeps sending requests to a server on node-4
+    apply: |
+      apiVersion: v1
+      kind: Service
+      metadata: {name: shop}
+      spec: {selector: {app: web}, ports: [{port: 80}]}
+      ---
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: web, labels: {app: web}}
+      spec: {nodeName: node-4, containers: [{name: web, image: nginx}]}
+      ---
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: client}
+      spec:
+        nodeName: node-0
+        containers:
+        - name: client
+          image: curlimages/curl
+          command: [sh, -c, 'while true; do curl -sI -m 0.5 $SHOP_SERVICE_HOST; sleep 0.2; done']
     run:
-      - >-
-        kubectl run web --image=nginx --overrides='{"spec":{"nodeName":"node-4"}}'
-      - kubectl expose pod web --name=shop --port=80
-      - >-
-        kubectl run client --image=curlimages/curl --overrides='{"spec":{"nodeName":"node-0"}}'
-        -- sh -c 'while true; do curl -sI -m 0.5 $SHOP_SERVICE_HOST; sleep 0.2; done'
       - kubectl wait --for=condition=Ready pod/web pod/client
   - text: A link is cut; indirect probes find a relay, and packets take a detour
     run: [cut node-0 node-4]

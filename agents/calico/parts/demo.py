@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.pod_network import Demo
 
-POLICY: Final = """
+POLICY: Final = """\
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: web-is-closed}
@@ -32,7 +32,7 @@ def demonstrate(demo: Demo, nodes: Sequence[Any], pods: Sequence[Any]) -> None:
 
 
 def _calicoctl(demo: Demo, *argv: str) -> str:
-    print(f"  $ podwire calicoctl {' '.join(argv)}", flush=True)
+    print(f"  $ podwire calicoctl --name {demo.name} {' '.join(argv)}", flush=True)
     return demo.podwire("calicoctl", "--name", demo.name, *argv, print_output=True)
 
 
@@ -48,7 +48,8 @@ def _sessions(demo: Demo, nodes: Sequence[Any]) -> None:
     demo.require(
         out.count("Established") == len(nodes) - 1, "expected a BGP session with every node"
     )
-    print(f"  For more details: birdc -s {nodes[0]['bird_ctl']} show route")
+    command = f"podwire exec --name {demo.name} {nodes[0]['name']} -- birdc show route"
+    print(f"  For more details: {command}")
 
 
 def _block_routes(demo: Demo, nodes: Sequence[Any]) -> None:
@@ -66,18 +67,19 @@ def _block_routes(demo: Demo, nodes: Sequence[Any]) -> None:
 
 def _policy(demo: Demo, pods: Sequence[Any]) -> None:
     demo.step("A NetworkPolicy blocks traffic to the pods; the trace of a dropped packet names it")
-    print(POLICY.strip().replace("\n", "\n  ").join(("  ", "")))
+    # The manifest is not indented, so that it can be pasted.
+    print(f"  $ podwire kubectl --name {demo.name} apply -f - <<'EOF'\n{POLICY}EOF", flush=True)
     path = demo.scratch / "policy.yaml"
     path.write_text(POLICY)
-    demo.kubectl("apply", "-f", str(path), print_output=True)
+    demo.podwire("kubectl", "--name", demo.name, "apply", "-f", str(path), print_output=True)
     target = f"{pods[0]['status']['podIP']}:80"
     deadline = time.monotonic() + POLICY_WITHIN_S
     while True:
         out = demo.podwire("trace", "--name", demo.name, "client", target, check=False)
         if "web-is-closed" in out or time.monotonic() > deadline:
             break
-    print(f"  $ podwire trace client {target}")
+    print(f"  $ podwire trace --name {demo.name} client {target}")
     shown = [line for line in out.splitlines() if "web-is-closed" in line]
     print("\n".join(f"  {line.strip()}" for line in shown))
     demo.require("web-is-closed" in out, "the trace does not name the policy")
-    demo.kubectl("delete", "-f", str(path), print_output=True)
+    demo.kubectl("delete", "networkpolicy", "web-is-closed", print_output=True)

@@ -47,6 +47,7 @@ def demonstrate(demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> 
     _podwire(demo, "heal")
 
 
-def _podwire(demo: Demo, verb: str, *words: str) -> None:
-    print(f"  $ podwire {' '.join((verb, *words))}")
-    demo.podwire(verb, "--name", demo.name, *words, print_output=True)
+def _podwire(demo: Demo, subcommand: str, *arguments: str) -> None:
+    argv = (subcommand, "--name", demo.name, *arguments)
+    print(f"  $ podwire {' '.join(argv)}")
+    demo.podwire(*argv, print_output=True)

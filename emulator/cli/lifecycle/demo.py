@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -265,7 +266,7 @@ class Demo:
             argv = ("curl", "-s", "--max-time", "2", url)
             page = self.on_node(node, *argv, check=False, print_command=False)
             if page or time.monotonic() > deadline:
-                print(f"  {node['name']}$ {' '.join(argv)}")
+                print(f"  {node['name']}$ {shlex.join(argv)}")
                 return page
 
     def _ping(self, nodes: list[dict[str, Any]], pods: list[dict[str, Any]], ip: str) -> None:
@@ -326,13 +327,13 @@ class Demo:
         print_command: bool = True,
     ) -> str:
         if print_command:
-            print(f"  {node['name']}$ {' '.join(argv)}", flush=True)
+            print(f"  {node['name']}$ {shlex.join(argv)}", flush=True)
         command = ["exec", "--name", self.name, node["name"], "--", *argv]
         return self.podwire(*command, check=check, print_output=print_output)
 
     def kubectl(self, *argv: str, print_output: bool = False, print_command: bool = False) -> str:
         if print_output or print_command:
-            print(f"  $ {self._typed_kubectl} {' '.join(argv)}", flush=True)
+            print(f"  $ {self._typed_kubectl} {shlex.join(argv)}", flush=True)
         return self.podwire("kubectl", "--name", self.name, "--", *argv, print_output=print_output)
 
     def _run(
@@ -344,7 +345,7 @@ class Demo:
         print_command: bool = False,
     ) -> str:
         if print_command:
-            print(f"  $ {' '.join(command)}", flush=True)
+            print(f"  $ {shlex.join(command)}", flush=True)
         try:
             done = subprocess.run(
                 command,

@@ -51,6 +51,8 @@ async def _run_steps(demo: Demo, steps: list[dict[str, Any]]) -> None:
                 await asyncio.sleep(PAUSE_S)
                 demo.step(step["text"])
                 started, left = time.time(), step.get("expect", [])
+                if "apply" in step:
+                    await _apply(demo, step["apply"])
                 await _run(demo, step["run"])
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(_expect(events, newest, left, started), CONVERGENCE_S)
@@ -60,9 +62,21 @@ async def _run_steps(demo: Demo, steps: list[dict[str, Any]]) -> None:
 
 
 async def _run(demo: Demo, commands: list[str]) -> None:
-    for each in commands:
-        print(f"  $ podwire {each}", flush=True)
-        await asyncio.to_thread(demo.podwire, *shlex.split(each), print_output=True)
+    """Run subcommands on the demo's cluster, and print them so that they work in any terminal."""
+    for command in commands:
+        subcommand, *arguments = shlex.split(command)
+        argv = [subcommand, "--name", demo.name, *arguments]
+        print(f"  $ podwire {shlex.join(argv)}", flush=True)
+        await asyncio.to_thread(demo.podwire, *argv, print_output=True)
+
+
+async def _apply(demo: Demo, manifest: str) -> None:
+    """Create the objects of a manifest; it is not indented, so that it can be pasted."""
+    print(f"  $ podwire kubectl --name {demo.name} apply -f - <<'EOF'\n{manifest}EOF", flush=True)
+    path = demo.scratch / "manifest.yaml"
+    path.write_text(manifest, "utf-8")
+    argv = ("kubectl", "--name", demo.name, "apply", "-f", str(path))
+    await asyncio.to_thread(demo.podwire, *argv, print_output=True)
 
 
 async def _in_order(lines: AsyncIterator[Any]) -> AsyncIterator[Any]:

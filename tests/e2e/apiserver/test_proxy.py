@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import Podwire
+from tests.support.without_kubectl import assert_commands_can_be_pasted, hide_kubectl
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -124,13 +125,13 @@ def command(podwire: Podwire) -> list[str]:
     return [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", podwire.name]
 
 
-def test_the_demo_passes_behind_a_proxy(home: Path) -> None:
+def test_the_demo_passes_behind_a_proxy_and_without_kubectl(home: Path, tmp_path: Path) -> None:
     podwire = Podwire(home, f"pd{os.getpid()}")
-    if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
-        pytest.skip("kubectl is not installed")
+    hide_kubectl(podwire, tmp_path, "curl")
     with proxy_for(podwire) as proxy:
-        out = podwire.podwire("demo").out
+        out = podwire.run(["podwire", "demo", "--name", podwire.name]).out
         assert re.search(r"✓ 1\d steps passed", out), out
         assert "/coreos.com/network/subnets/" in out
+        assert_commands_can_be_pasted(out, podwire.name)
         assert proxy.asked == []
     assert podwire.name not in os.listdir(home)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import shutil
 import sys
@@ -11,6 +12,7 @@ import pytest
 
 from tests.support.harness import Podwire, wait_for
 from tests.support.terminals import name_with_free_block
+from tests.support.without_kubectl import hide_kubectl
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,14 +23,15 @@ pytestmark = [
 ]
 
 
-def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path) -> None:
+def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_path: Path) -> None:
     odd = home / "a $b '#S;"
     odd.mkdir()
     podwire = Podwire(odd, name_with_free_block("t"))
+    hide_kubectl(podwire, tmp_path, "tmux", "env")
     podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
     podwire.env["PODWIRE_CLUSTER"] = "outer"
     options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico")
-    out = podwire.podwire("demo", *options).out
+    out = podwire.run(["podwire", "demo", "--name", podwire.name, *options]).out
     tmux = shlex.split(out.splitlines()[-1])[1:-1]
     try:
         titles = podwire.run([*tmux, "list-panes", "-F", "#{pane_title}"]).out.split()
@@ -39,6 +42,9 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path) -> Non
         screen = [*tmux, "capture-pane", "-p", "-J"]
         wait_for("the shell has the kubeconfig", lambda: "found-2" in podwire.run(screen).out)
         assert f"podwire poweroff --name {podwire.name} node-1" in podwire.run(screen).out
+        [suggested] = re.findall(r"^ +(.* create deployment .*)", podwire.run(screen).out, re.M)
+        podwire.run([*tmux, "send-keys", suggested, "Enter"])
+        wait_for("the suggested command works", lambda: "web created" in podwire.run(screen).out)
         podwire.run([*tmux, "send-keys", 'echo "in $PODWIRE_CLUSTER"', "Enter"])
         wait_for("the shell's selection", lambda: f"in {podwire.name}" in podwire.run(screen).out)
         podwire.run([*tmux, "new-window"])

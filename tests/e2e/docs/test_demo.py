@@ -1,32 +1,39 @@
-"""podwire demo: a scenario in which every step must succeed."""
+"""podwire demo, for a user without kubectl.  CI's ``make demo`` runs it with the stock kubectl."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import re
-import shutil
 import subprocess
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.support.harness import Podwire, processes_of, wait_for
 from tests.support.protocol_view import DEMO_URL, follow
+from tests.support.without_kubectl import assert_commands_can_be_pasted, hide_kubectl
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
-DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
+
+@pytest.fixture
+def podwire(home: Path, tmp_path: Path) -> Podwire:
+    podwire = Podwire(home, f"de{os.getpid()}")
+    hide_kubectl(podwire, tmp_path)
+    return podwire
 
 
-async def test_the_gossip_scenario_prints_the_events_of_the_daemons(home: Path) -> None:
+def demo_command(podwire: Podwire, *options: str) -> list[str]:
+    return ["podwire", "demo", "--name", podwire.name, *options]
+
+
+async def test_the_gossip_scenario_prints_the_events_of_the_daemons(podwire: Podwire) -> None:
     """A viewer stays connected until the demo ends, as a browser does."""
-    podwire = Podwire(home, f"dg{os.getpid()}")
-    argv, out, lines = [*DEMO, podwire.name, "--network", "gossip"], "", []
+    argv, out, lines = demo_command(podwire, "--network", "gossip"), "", []
     demo = await asyncio.create_subprocess_exec(
         *argv, env=podwire.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
     )
@@ -51,40 +58,36 @@ async def test_the_gossip_scenario_prints_the_events_of_the_daemons(home: Path) 
         r"✓ 8 steps passed",
     )
     assert re.search(".*".join(scenario), out, re.S | re.M), out
-    assert podwire.name not in os.listdir(home)
+    assert_commands_can_be_pasted(out, podwire.name)
+    assert podwire.name not in os.listdir(podwire.home)
 
 
-def test_every_step_of_the_demo_passes(home: Path) -> None:
+def test_every_step_of_the_demo_passes(podwire: Podwire) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
-    podwire = Podwire(home, f"de{os.getpid()}")
-    if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
-        pytest.skip("kubectl is not installed")
     # Weave drops a silent link after a minute.
-    out = podwire.run([*DEMO, podwire.name, "--network", "weave"], timeout_s=240).out
+    out = podwire.run(demo_command(podwire, "--network", "weave"), timeout_s=240).out
     assert re.search(r"✓ 1\d steps passed", out), out
     assert "Cut the link between node-0 and node-1: node-2 forwards their packets" in out
-    assert podwire.name not in os.listdir(home)
+    assert_commands_can_be_pasted(out, podwire.name)
+    assert podwire.name not in os.listdir(podwire.home)
 
 
-def test_a_demo_that_is_killed_leaves_no_cluster(home: Path) -> None:
-    podwire = Podwire(home, f"dk{os.getpid()}")
-    if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
-        pytest.skip("kubectl is not installed")
-    argv = [*DEMO, podwire.name]
+def test_a_demo_that_is_killed_leaves_no_cluster(podwire: Podwire) -> None:
+    argv = demo_command(podwire)
     with subprocess.Popen(argv, env=podwire.env, stdout=subprocess.PIPE, text=True) as demo:
         assert demo.stdout is not None
         for line in demo.stdout:
-            if "Stock kubectl sees the nodes" in line:
+            if "The built-in kubectl sees the nodes" in line:
                 break
         assert processes_of(podwire.name) != []
         demo.kill()
     wait_for("every process has ended", lambda: not processes_of(podwire.name))
-    assert podwire.name not in os.listdir(home)
+    assert podwire.name not in os.listdir(podwire.home)
 
 
-def test_the_demo_on_racks(home: Path) -> None:
-    podwire = Podwire(home, f"dr{os.getpid()}")
-    out = podwire.run([*DEMO, podwire.name, "--racks", "--network", "calico"], timeout_s=240).out
+def test_the_demo_on_racks(podwire: Podwire) -> None:
+    out = podwire.run(demo_command(podwire, "--racks", "--network", "calico"), timeout_s=240).out
     assert "✓ 7 steps passed" in out, out
     assert "nexthop via 172.23.1.0 dev eth2" in out
-    assert podwire.name not in os.listdir(home)
+    assert_commands_can_be_pasted(out, podwire.name)
+    assert podwire.name not in os.listdir(podwire.home)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.without_kubectl import assert_commands_can_be_pasted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -144,6 +145,7 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
     assert "no rule of default/knp.default.web-is-closed admits it" in out
     assert "NetworkPolicy web-is-closed isolates" in out
     assert "steps passed" in out
+    assert_commands_can_be_pasted(out, name)
     up = ("up", "--name", name, "--nodes", "1", "--detach", "--fresh", "--with-parent")
     try:
         out = run(podwire, *up, cwd=home, **env)
