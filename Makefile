@@ -14,7 +14,8 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
-  lint wording types python-types dashboard-types contracts coverage torture judge conformance clients \
+  lint wording types python-types dashboard-types contracts coverage torture judge routing-judge \
+  conformance clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
@@ -212,6 +213,11 @@ torture: setup
 judge: SEEDS ?= 0:200
 judge: setup
 	$(BIN)/python -m tests.judge --seeds $(SEEDS) --jobs $(CPUS)
+
+# Judges gossip routing on generated graphs, in about a second of CPU time for each.
+routing-judge: SEEDS ?= 0:1000
+routing-judge: setup
+	$(BIN)/python -m tests.routing_judge --seeds $(SEEDS) --jobs $(CPUS)
 
 # Kubernetes' own tests, built from Debian's source package: half an hour, the first time more.
 # SUITES="network apps" runs some of them.

@@ -1,0 +1,25 @@
+"""Judges gossip routing on generated graphs and changes; the graph is the only ground truth.
+
+``python -m tests.routing_judge --seeds 0:200`` runs the cases of these seeds on the protocol's pure
+core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py`` has the numbers.
+
+- A connected pair that carries traffic delivers within 5 s of a change or of its first packet (15 s
+  above 30 nodes), on a shortest path, with the reply on the same path, and keeps doing so.  A link
+  counts only if it works in both directions.
+- A node that has been connected to an observer for that time is not listed as failed there.
+- A dead node is failed everywhere about as quickly as in version 0.3.0.  One death in a full mesh
+  causes no link updates.
+- A link that loses 20 % or more is avoided within 60 s if a clean path exists, without flapping.
+  Nodes that are connected only by links that lose 50 % or more are not judged.
+- Under uniform loss, the expected delivery is that of the shortest paths.
+- Latency causes no detour, except a transient one when a round trip suddenly exceeds 0.6 s.
+- A relay that does not forward and a link that drops only tunnel packets, the *hidden faults*, are
+  avoided within 10 s each.
+- A healthy cluster sends at most 10 % more packets and bytes than version 0.3.0.
+- Every Meta and every datagram is within memberlist's size limits.
+
+``cases`` generates the ``changes`` to a ``graph``.  ``network`` runs the members and ``traffic``
+the pods' packets.  ``runner`` applies each step, and ``referee`` has ``route_checks`` and
+``member_checks`` compare the nodes' tables with the graph, by the step's ``deadlines``.
+``baseline`` has the measurements of version 0.3.0.
+"""

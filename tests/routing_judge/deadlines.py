@@ -1,0 +1,111 @@
+"""Derives from each step how much time the network gets for it."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from tests.routing_judge import limits
+from tests.routing_judge.changes import Kind
+
+if TYPE_CHECKING:
+    from tests.routing_judge.changes import Step
+    from tests.routing_judge.graph import Graph
+
+NEW_HIDDEN_FAULTS = {Kind.STOP_FORWARDING, Kind.DROP_TUNNEL}
+ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL}
+# How long a correct network is watched: briefly, or long enough to see it flap.
+WATCH_S = 5.0
+FLAP_WATCH_S = 30.0
+UNIFORM_LOSS_S = 60.0
+
+
+class Deadlines:
+    """The deadlines of the current step, as absolute times."""
+
+    def __init__(self, graph: Graph) -> None:
+        self._graph = graph
+        self._step: Step | None = None
+        self.began_at = 0.0
+        # The time that a change gets, and the end of it.
+        self.recovery_s = 0.0
+        self._recovered_at = 0.0
+        # Until then links may be measured, so paths need not be the best.
+        self._measured_at = -math.inf
+        # The step lasts at least until then, and for ``watch_s`` after the last wrong route.
+        self.earliest_end = 0.0
+        self.watch_s = WATCH_S
+        # The name under which the summary lists this step's recovery time.
+        self.category = ""
+
+    def begin(self, step: Step, now: float) -> None:
+        """Compute the deadlines of a step that was just applied to the graph."""
+        graph, kinds, previous = self._graph, step.kinds, self._step
+        self._step, self.began_at = step, now
+        # Packets that are under way still have the latency that this step ends.
+        previous_recovery_s = self.recovery_s if Kind.LATENCY in kinds else 0.0
+        self.recovery_s = max(limits.recovery_s(graph), previous_recovery_s)
+        self._recovered_at = now + self.recovery_s
+        if previous is None:
+            self._recovered_at += limits.grace_s(graph.size) if step.changes else 0.0
+        elif kinds & ENDED_HIDDEN_FAULTS:
+            self._recovered_at = max(self._recovered_at, now + limits.HIDDEN_FAULT_S)
+        if graph.loss or kinds & {Kind.LOSS, Kind.UNIFORM_LOSS, *ENDED_HIDDEN_FAULTS}:
+            self._measured_at = now + limits.measuring_s(graph.size)
+
+        is_new_loss = Kind.LOSS in kinds and bool(graph.loss)
+        may_flap = is_new_loss or kinds & {Kind.LATENCY, *NEW_HIDDEN_FAULTS}
+        self.watch_s = FLAP_WATCH_S if may_flap else WATCH_S
+        end = (self._measured_at if is_new_loss else self._recovered_at) + self.watch_s
+        if graph.uniform_loss:
+            end = now + UNIFORM_LOSS_S
+        elif previous is None:
+            end = max(self._recovered_at, limits.grace_s(graph.size)) + 1.0
+        self.earliest_end = max(end, now + step.at_least_s)
+        self.category = self._category(step, is_first=previous is None)
+
+        was_settled = previous is not None and previous.interrupted_after_s is None
+        if was_settled and self._is_harmless(step):
+            self._recovered_at = now
+
+    def _is_harmless(self, step: Step) -> bool:
+        """Return True for latency that must not change any route, even briefly."""
+        graph = self._graph
+        return (
+            step.kinds == {Kind.LATENCY}
+            and not graph.hidden_faults
+            and not graph.loss
+            and all(
+                graph.round_trip_s(*link) <= limits.HARMLESS_ROUND_TRIP_S
+                for link in graph.latency_s
+            )
+        )
+
+    def _category(self, step: Step, *, is_first: bool) -> str:
+        graph = self._graph
+        if is_first:
+            return "a start with cuts" if step.changes else ""
+        if graph.loss:
+            return "a change with lossy links"
+        if self._measured_at > self.began_at:
+            return "the end of a loss or hidden fault"
+        if graph.hidden_faults:
+            return "a change with hidden faults"
+        return "a change with latency" if graph.latency_s else "a change"
+
+    def delivery(self, hidden_faults: int) -> float:
+        """Return when a flow that has met this many hidden faults must deliver."""
+        assert self._step is not None
+        is_only_hidden = self._step.changes and self._step.kinds <= NEW_HIDDEN_FAULTS
+        start = self._recovered_at
+        if is_only_hidden:
+            start = self.began_at + 2 * self._graph.longest_round_trip_s()
+        return max(self._recovered_at, start + hidden_faults * limits.HIDDEN_FAULT_S)
+
+    def best_path(self, hidden_faults: int) -> float:
+        """Return when such a flow must use a shortest clean path in both directions."""
+        return max(self.delivery(hidden_faults), self._measured_at)
+
+    def stable(self) -> float:
+        """Return when no node has a reason to change a route any more."""
+        return self.best_path(self._graph.hidden_faults)

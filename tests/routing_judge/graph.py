@@ -1,0 +1,118 @@
+"""The ground truth: which nodes run, and what each link does to packets."""
+
+from __future__ import annotations
+
+import enum
+import itertools
+from dataclasses import dataclass, field
+
+# Two nodes: the sender and the receiver, or for both directions the lower number first.
+Link = tuple[int, int]
+# From this loss on, a link does not count as a connection: most round trips fail.
+SEVERE_LOSS = 0.5
+
+
+def both_ways(links: list[Link] | tuple[Link, ...]) -> tuple[Link, ...]:
+    """Return both directions of each link."""
+    return (*links, *((other, one) for one, other in links))
+
+
+def undirected(one: int, other: int) -> Link:
+    """Return the link between two nodes, whatever their order."""
+    return (one, other) if one < other else (other, one)
+
+
+class Use(enum.Enum):
+    """What a link has to be good for."""
+
+    GOSSIP = enum.auto()
+    PODS = enum.auto()
+    PODS_WITHOUT_LOSS = enum.auto()
+
+
+@dataclass
+class Graph:
+    """A full mesh of ``size`` nodes, and its faults by direction."""
+
+    size: int
+    dead: set[int] = field(default_factory=set)
+    cuts: set[Link] = field(default_factory=set)
+    loss: dict[Link, float] = field(default_factory=dict)
+    uniform_loss: float = 0.0
+    latency_s: dict[Link, float] = field(default_factory=dict)
+    tunnel_drops: set[Link] = field(default_factory=set)
+    not_forwarding: set[int] = field(default_factory=set)
+
+    @property
+    def running(self) -> list[int]:
+        """The nodes that are not dead."""
+        return [node for node in range(self.size) if node not in self.dead]
+
+    @property
+    def hidden_faults(self) -> int:
+        """The number of faults that affect pods' packets, but not gossip."""
+        return len(self.not_forwarding) + len({undirected(*link) for link in self.tunnel_drops})
+
+    def loss_between(self, one: int, other: int) -> float:
+        """Return the loss of a link's worse direction, without the uniform loss."""
+        return max(self.loss.get((one, other), 0.0), self.loss.get((other, one), 0.0))
+
+    def round_trip_s(self, one: int, other: int) -> float:
+        """Return the latency that was added to both directions of a link."""
+        return self.latency_s.get((one, other), 0.0) + self.latency_s.get((other, one), 0.0)
+
+    def longest_round_trip_s(self) -> float:
+        """Return an upper bound of the added latency on any shortest path and back."""
+        if not self.latency_s:
+            return 0.0
+        links = {undirected(*link) for link in self.latency_s}
+        round_trips = sorted((self.round_trip_s(*link) for link in links), reverse=True)
+        paths = Paths(self, Use.GOSSIP)
+        diameter = max(max(paths.distances(node).values()) for node in self.running)
+        return sum(round_trips[:diameter])
+
+    def links(self, use: Use = Use.GOSSIP) -> list[Link]:
+        """Return the links between running nodes that serve a use in both directions."""
+        excluded = set(self.cuts)
+        if use is not Use.GOSSIP:
+            excluded |= self.tunnel_drops
+        too_lossy = 0.0 if use is Use.PODS_WITHOUT_LOSS else SEVERE_LOSS
+        excluded.update(link for link, loss in self.loss.items() if loss >= too_lossy)
+        return [
+            (one, other)
+            for one, other in itertools.combinations(self.running, 2)
+            if (one, other) not in excluded and (other, one) not in excluded
+        ]
+
+
+class Paths:
+    """The shortest paths of a graph as it is now, for one use."""
+
+    def __init__(self, graph: Graph, use: Use) -> None:
+        self._neighbors: dict[int, set[int]] = {node: set() for node in graph.running}
+        for one, other in both_ways(graph.links(use)):
+            self._neighbors[one].add(other)
+        self._dead_ends = set() if use is Use.GOSSIP else set(graph.not_forwarding)
+        self._distances: dict[int, dict[int, int]] = {}
+
+    def distances(self, source: int) -> dict[int, int]:
+        """Return the hops to each node that ``source`` reaches, itself included."""
+        if source not in self._neighbors:
+            return {}
+        if source not in self._distances:
+            found, frontier, hops = {source: 0}, {source}, 0
+            while frontier:
+                hops += 1
+                reached = set().union(*(self._neighbors[node] for node in frontier)) - found.keys()
+                found.update(dict.fromkeys(reached, hops))
+                frontier = reached - self._dead_ends
+            self._distances[source] = found
+        return self._distances[source]
+
+    def components(self) -> list[set[int]]:
+        """Return the groups of nodes that reach each other; only for ``Use.GOSSIP``."""
+        groups: list[set[int]] = []
+        for node in self._neighbors:
+            if not any(node in group for group in groups):
+                groups.append(set(self.distances(node)))
+        return groups

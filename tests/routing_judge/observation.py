@@ -1,0 +1,46 @@
+"""What the checks see of a running network, on the pure core or with pods."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tests.routing_judge.graph import Graph
+
+
+def name_of(number: int) -> str:
+    return f"node-{number}"
+
+
+def number_of(name: str) -> int:
+    return int(name.removeprefix("node-"))
+
+
+class NodeState:
+    """The tables of one process of a node; a restart creates a new one."""
+
+    def __init__(self, number: int, now: float) -> None:
+        self.number = number
+        self.started_at = now
+        # The nodes in its member list, and those of them that have failed or left.
+        self.known: set[int] = set()
+        self.failed: set[int] = set()
+        # The first hop to each node that has a route, and how often that table has changed.
+        self.routes: dict[int, int] = {}
+        self.route_changes = 0
+
+
+class Observed(Protocol):
+    """A network whose ``hosts`` are up to date."""
+
+    graph: Graph
+    # How often any node has changed its ``links`` tag.
+    link_updates: int
+
+    @property
+    def now(self) -> float: ...
+
+    @property
+    def hosts(self) -> Mapping[int, NodeState]: ...
