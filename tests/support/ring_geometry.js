@@ -29,6 +29,8 @@
     frame: box(element.querySelector("rect")),
     inner: box(element.querySelector("text")),
   }));
+  // The limit is the sum of MAX_LABELS in model/protocol/focus.js.
+  if (labels.length > 9) found.push(`too many labels: ${labels.map(({ text }) => text)}`);
   for (const [index, { text, frame, inner }] of labels.entries()) {
     if (!contains(area, frame) || !contains(frame, inner)) found.push(`"${text}" is clipped`);
     for (const other of labels.slice(0, index))
@@ -56,7 +58,7 @@
     if (hasText && parseFloat(getComputedStyle(element).fontSize) < 12)
       found.push(`"${element.textContent}" is smaller than 12 px`);
   }
-  for (const element of all("html, .ring-area, .caption, .caption .words, .timeline"))
+  for (const element of all("html, .ring-area, .ring-summary, .caption, .words, .timeline"))
     if (element.scrollHeight > element.clientHeight || element.scrollWidth > element.clientWidth)
       found.push(`"${element.textContent.slice(0, 200)}" does not fit`);
   return found;

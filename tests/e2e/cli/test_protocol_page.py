@@ -155,12 +155,12 @@ async def test_the_legibility_check_finds_violations(page: Page, gossip: Replay)
       const one = (selector) => document.querySelector(`.ring-area ${{selector}}`);
       const {{ cx, cy }} = one(".body");
       one(".stroke").setAttribute("d", `M0 ${{cy.baseVal.value}}L900 ${{cy.baseVal.value}}`);
-      one(".labels").append(one(".tag-box").cloneNode(true));
+      for (let copy = 0; copy < 9; copy++) one(".labels").append(one(".tag-box").cloneNode(true));
       one(".member text").setAttribute("font-size", 11);
       one(".tag-box:nth-child(2) rect").setAttribute("x", -5);
       return ({VIOLATIONS})();
     }})()""")
-    for violation in ("a line crosses", "overlaps", "smaller than 12 px", "is clipped"):
+    for violation in ("a line crosses", "overlaps", "smaller than 12 px", "is clipped", "too many"):
         assert violation in " ".join(found)
 
 
@@ -319,6 +319,24 @@ async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> 
         doubted[observer] = {peer for peer, word in shown.items() if word != "alive"}
     assert doubted["node-0"] & set(gossip.ring[4:])
     assert doubted["node-7"] & set(gossip.ring[:4])
+
+
+async def test_a_partition_labels_the_node_in_focus_and_summarizes_the_others(
+    page: Page, gossip: Replay
+) -> None:
+    await seek(page, faults(gossip)[3] - 0.1)
+    doubted = await values(page, ".ring-area .member:not([data-tone=good])", "ariaLabel")
+    assert len(doubted) > 4
+    [headline] = await values(page, ".headline")
+    subject = re.findall(r"(?:suspects|declares|from) (node-\d)", headline)[-1]
+    [belief] = [each.partition(", ")[2] for each in doubted if each.startswith(subject)]
+    [label] = [each for each in await values(page, ".tag-box") if "believe" in each]
+    assert label.startswith(belief)
+    summarized = 0
+    for each in await values(page, ".ring-summary li"):
+        if found := re.fullmatch(r"(?:suspect|failed): (?:(\d) nodes|(.*))", each):
+            summarized += int(found[1] or found[2].count("node-"))
+    assert summarized == len(doubted) - 1
 
 
 async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Page) -> None:

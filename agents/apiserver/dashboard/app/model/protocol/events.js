@@ -28,7 +28,10 @@
  * @property {number} [arrives] When a message's arrival is shown, if it was reported.
  * @property {boolean} [isTraced] Whether a message's arrival would have been reported.
  * @property {string} [prober] The node to whose round a message belongs; see rounds.js.
+ * @property {string} [probed] The node whose silence started that round.
  * @property {boolean} [isAside] Whether the picture follows another round at the time.
+ * @property {{count: number, since: number}} [burst] The route changes that an entry of the log
+ *   stands for.
  *
  * @typedef {object} Line One line of the stream `podwire/map?protocol=`.
  * @property {number} now

@@ -97,6 +97,11 @@ export class Labels {
     );
   }
 
+  /** Places a text in the middle of the ring. */
+  atCenter(text) {
+    return this.#first([text], () => [this.#ring.center]);
+  }
+
   /** Keeps later labels away from a symbol. */
   reserve(point, size) {
     const [x, y] = point;

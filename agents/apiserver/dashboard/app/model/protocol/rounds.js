@@ -71,8 +71,8 @@ export class Rounds {
    * @param {Round} round
    */
   #join(message, round) {
-    const { node, at, isAside } = round.note;
-    Object.assign(message, { prober: node, isAside, until: at + ROUND_S });
+    const { node, peer, at, isAside } = round.note;
+    Object.assign(message, { prober: node, probed: peer, isAside, until: at + ROUND_S });
     this.#byMessage.set(message, round);
   }
 }

@@ -27,8 +27,10 @@ const UPDATE_LIFE_S = 30;
 // A node that has started or resumed sends its first report within this time.
 const FIRST_REPORT_S = 3;
 const MAX_LOG = 60;
-// For this long, a missed reply or a restart does not replace a headline about a belief.
+// For this long, a missed reply, a route or a restart does not replace a headline about a belief.
 const HEADLINE_KEPT_S = 3;
+// One update can change hundreds of routes. The changes within this time share an entry of the log.
+const ROUTE_BURST_S = 2;
 /** @type {string[]} */
 const NO_NODES = [];
 
@@ -87,10 +89,26 @@ export class ProtocolState {
   /** @param {Event} event */
   #narrate(event) {
     if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
+    if (event.kind === "route") return this.#narrateRoute(event);
     // Probes repeat, so each is listed once until something else happens.
     const remarks = this.log.slice(this.log.findLastIndex((each) => !isRemark(each)) + 1);
     if (!remarks.some(({ text }) => text === event.text))
       this.log = [...this.log, event].slice(-MAX_LOG);
+  }
+
+  /**
+   * Lists a changed route in place of the earlier ones of its burst.
+   *
+   * @param {Event} event
+   */
+  #narrateRoute(event) {
+    const last = this.log.findLast(({ kind }) => kind === "route" || kind === "links");
+    let burst = { count: 1, since: event.at };
+    if (last?.burst && event.at - last.burst.since < ROUTE_BURST_S) {
+      burst = { ...last.burst, count: last.burst.count + 1 };
+      this.log = this.log.filter((each) => each !== last);
+    }
+    this.log = [...this.log, { ...event, burst }].slice(-MAX_LOG);
   }
 
   /**
@@ -219,7 +237,7 @@ const isRemark = ({ kind, node, update }) => kind === "note" && Boolean(node) &&
 function replaces(event, headline) {
   const { kind, at, state } = event;
   if (!headline || at - headline.at > HEADLINE_KEPT_S) return true;
-  const isMinor = isRemark(event) || (kind === "status" && state === "up");
+  const isMinor = isRemark(event) || kind === "route" || (kind === "status" && state === "up");
   return !isMinor || !(headline.update || headline.kind === "belief");
 }
 

@@ -52,7 +52,7 @@ export const ownDoubts = (state, viewers) =>
  *
  * @param {State} state
  */
-function isCut(state, from, to) {
+export function isCut(state, from, to) {
   /** @param {import("./events.js").Link} link */
   const separates = ({ near, far }, one, other) =>
     near.includes(one) && (far ? far.includes(other) : !near.includes(other));

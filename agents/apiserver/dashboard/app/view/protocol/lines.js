@@ -1,82 +1,22 @@
-// The lasting lines of the ring: faults, routes, doubts, and the way that an update has spread.
+// The lasting lines of the ring: routes, doubts, and the way that an update has spread.
 
-import {
-  detoursOf,
-  opinionText,
-  ownDoubts,
-  someNames,
-  upNodes,
-} from "../../model/protocol/summary.js";
+import { splitByFocus, subjectOf } from "../../model/protocol/focus.js";
+import { detoursOf, opinionText, ownDoubts } from "../../model/protocol/summary.js";
+import { counted } from "../../model/text.js";
 import { tree } from "../patch.js";
-import { arrow, line } from "./shapes.js";
-
-/** @typedef {import("./ring.js").Drawing} Drawing */
-
-// More lines of one kind could not be told apart; the Events tab lists the others.
-const MAX_DETOURS = 4;
-const MAX_DOUBTS = 3;
-// The routes of all nodes are drawn for at most this many nodes.
-const MAX_MESH = 10;
-// A fault between all nodes becomes a fence if it affects more links than this.
-const MAX_PAIRS = 2;
-const MAX_FAULT_LABELS = 4;
-
-/** Returns the first and the last index of each run of neighbors on the ring that are in `side`. */
-function runsOf(names, side) {
-  const isIn = (index) => side.includes(names.at(index % names.length));
-  return names.flatMap((_, first) => {
-    if (!isIn(first) || isIn(first - 1)) return [];
-    let last = first;
-    while (isIn(last + 1)) last++;
-    return [[first, last]];
-  });
-}
+import { arrow, disc, line } from "./shapes.js";
 
 /**
- * @param {Drawing} drawing
- * @param {import("../../model/protocol/events.js").Link} link
- * @returns {{points: number[][], text: string, node?: string, isArrow?: boolean}[]}
+ * @typedef {import("./ring.js").Drawing} Drawing
+ * @typedef {ReturnType<typeof detoursOf>[number]} Detour
  */
-function curvesOf({ ring, state, fences }, { near, far, cut, one_way }) {
-  const ones = ring.names.filter((name) => near.includes(name));
-  const others = ring.names.filter((name) => (far ? far.includes(name) : !near.includes(name)));
-  const pairs = ones.flatMap((one) =>
-    others.flatMap((other) => (one === other ? [] : [[one, other]])),
-  );
-  const word = cut ? "cut" : "degraded";
-  const oneWay = (from, to) => `${word} from ${someNames(from, 1)} to ${someNames(to, 1)}`;
-  const isSplit = upNodes(state).every((name) => ones.includes(name) !== others.includes(name));
-  if (pairs.length <= MAX_PAIRS || !isSplit)
-    return pairs.map(([one, other]) => ({
-      points: ring.curve(one, other),
-      text: one_way ? oneWay([one], [other]) : `link ${word}`,
-      isArrow: one_way,
-    }));
-  const side = ones.length <= others.length ? ones : others;
-  const runs = runsOf(ring.names, side);
-  const bothWays = cut ? "partition" : "links degraded";
-  const text = one_way ? oneWay(ones, others) : bothWays;
-  return runs.map(([first, last], index) => {
-    const points = ring.fence(first, last);
-    if (cut) fences.push(...points);
-    if (!index) return { points, text };
-    return { points, text: `side of ${ring.names[runs[0][0]]}`, node: ring.names[first] };
-  });
-}
 
-/** @param {Drawing} drawing */
-export function faultLines(drawing) {
-  const { state, labels, show } = drawing;
-  return (state.links?.links ?? []).flatMap((link) =>
-    curvesOf(drawing, link).map(({ points, text, node, isArrow }, index, all) => {
-      if (index < MAX_FAULT_LABELS)
-        show((node && labels.atNode(node, text)) || labels.onCurve(points, text), "truth");
-      labels.avoid(points);
-      const name = `${link.cut ? "cut" : "degraded"} ${all.length > 8 ? "thin" : ""}`;
-      return isArrow ? tree("g", { class: name }, ...arrow(points, 14)) : line(points, name);
-    }),
-  );
-}
+// Both directions between two nodes. More bold lines of one kind could not be told apart.
+const MAX_BOLD_LINES = 2;
+// The routes of all nodes are drawn for at most this many nodes.
+const MAX_MESH = 10;
+// A detour's label names this many relays; the Events tab names all.
+const MAX_NAMED_RELAYS = 2;
 
 /** @param {Drawing} drawing */
 export function directLines({ state, ring, observer, viewers }) {
@@ -94,19 +34,48 @@ export function directLines({ state, ring, observer, viewers }) {
   );
 }
 
-/** @param {Drawing} drawing */
-export function detourLines({ state, ring, observer, viewers, labels, show }) {
+/** @param {Detour} detour */
+const relaysOf = ({ hops, to }) => hops.slice(1).filter((hop) => hop !== to);
+
+/**
+ * Labels a detour, and its relays if all of them can have a label.
+ *
+ * @param {Drawing} drawing
+ * @param {Detour} detour
+ * @param {number[][][]} legs
+ */
+function labelDetour({ labels, annotations }, detour, legs) {
+  const relays = relaysOf(detour);
+  if (relays.length <= annotations.remaining("nodes"))
+    for (const relay of relays)
+      annotations.label("nodes", "detour", () => labels.atNode(relay, "relay"));
+  const via = relays.length > MAX_NAMED_RELAYS ? `${relays.length} relays` : relays.join(", ");
+  const text = `${detour.hops[0]} ${detour.isMutual ? "↔" : "→"} ${detour.to} via ${via}`;
+  const longest = legs.reduce((one, other) => (spanOf(other) > spanOf(one) ? other : one));
+  const place = () => labels.onCurve(longest, text) ?? labels.atCenter(text);
+  annotations.label("lines", "detour", place);
+}
+
+/**
+ * Draws the detours, each through all its relays. Of many, it draws the one in focus or the longest.
+ *
+ * @param {Drawing} drawing
+ */
+export function detourLines(drawing) {
+  const { state, ring, viewers, focus, labels, annotations } = drawing;
   const detours = detoursOf(state, viewers).filter(({ hops }) => ring.has(...hops));
-  const shown = observer ? detours : detours.slice(0, MAX_DETOURS);
-  const relays = shown.flatMap(({ hops, to }) => hops.slice(1).filter((hop) => hop !== to));
-  for (const relay of new Set(relays)) show(labels.atNode(relay, "relay"), "detour");
-  return shown.map(({ hops, to, isMutual }, rank) => {
+  const isInFocus = ({ hops, to }) =>
+    focus?.kind === "route" && [hops[0], to].every((end) => [focus.node, focus.peer].includes(end));
+  const { drawn, rest } = splitByFocus(detours, MAX_BOLD_LINES, (detour) =>
+    isInFocus(detour) ? ring.names.length + 2 : detour.hops.length,
+  );
+  if (rest.length) annotations.summarize("detour", counted(rest.length, "more detour"));
+  return drawn.map((detour, rank) => {
+    const { hops, isMutual } = detour;
     const legs = hops
       .slice(1)
       .map((hop, index) => ring.curve(hops[index], hop, isMutual ? 0 : 0.6));
-    const longest = legs.reduce((one, other) => (spanOf(other) > spanOf(one) ? other : one));
-    const text = `${hops[0]} ${isMutual ? "↔" : "→"} ${to} via ${hops[1]}`;
-    if (rank < MAX_DETOURS) show(labels.onCurve(longest, text), "detour");
+    if (rank === 0) labelDetour(drawing, detour, legs);
     legs.forEach((points) => labels.keepClear(points));
     // Only the ends have arrowheads, so that the legs read as one line.
     const shapes = legs.flatMap((points, index) => {
@@ -118,21 +87,34 @@ export function detourLines({ state, ring, observer, viewers, labels, show }) {
       return line([incoming, ring.place(hops[index + 1]), points[0]], "joint");
     });
     const halos = legs.map((points) => line(points, "halo"));
-    return tree("g", { "data-hops": hops.join(" ") }, ...halos, ...shapes, ...joints);
+    const marks = relaysOf(detour).map((name) => disc(ring.place(name), ring.radius + 5, "relay"));
+    return tree("g", { "data-hops": hops.join(" ") }, ...halos, ...shapes, ...joints, ...marks);
   });
 }
 
 const spanOf = (points) =>
   Math.hypot(points[0][0] - points.at(-1)[0], points[0][1] - points.at(-1)[1]);
 
-/** @param {Drawing} drawing */
-export function doubtLines({ state, ring, viewers, labels, show }) {
+/**
+ * Draws the doubts. Of many, it draws only one about the node in focus.
+ *
+ * @param {Drawing} drawing
+ */
+export function doubtLines({ state, ring, viewers, focus, labels, annotations }) {
   const doubts = ownDoubts(state, viewers).filter(({ peer }) => ring.has(peer));
-  return doubts.slice(0, MAX_DOUBTS).map(({ node, peer, state: word = "" }) => {
+  const { drawn, rest } = splitByFocus(doubts, MAX_BOLD_LINES, ({ node, peer }) =>
+    peer === subjectOf(focus) ? 1 + Number(node === focus?.node) : 0,
+  );
+  const noun = drawn.length ? "more direct suspicion" : "direct suspicion";
+  if (rest.length) annotations.summarize("warn", counted(rest.length, noun));
+  return drawn.map(({ node, peer, state: word = "" }) => {
     const points = ring.curve(node, peer, -1.2);
-    const sentence = doubts.length === 1 && `${node} ${opinionText(peer, word)}`;
-    const box = sentence && labels.onCurve(points, sentence, 0.4);
-    show(box || labels.onCurve(points, opinionText("it", word), 0.4), "warn solid");
+    const place = (text) => labels.onCurve(points, text, 0.4);
+    annotations.label(
+      "lines",
+      "warn solid",
+      () => place(`${node} ${opinionText(peer, word)}`) ?? place(opinionText("it", word)),
+    );
     const attributes = { class: "warn", "data-hops": `${node} ${peer}` };
     return tree("g", attributes, line(points, "halo"), ...arrow(points, 14));
   });

@@ -1,6 +1,7 @@
 // The messages that are under way, or were a moment ago.
 
 import { FLIGHT_S, LOST_AFTER_S, ROUND_S } from "../../model/protocol/events.js";
+import { subjectOf } from "../../model/protocol/focus.js";
 import { distance, partOf, pointAt } from "../../model/protocol/geometry.js";
 import { tree } from "../patch.js";
 import { arrow, cross, disc, line } from "./shapes.js";
@@ -19,6 +20,8 @@ const MAX_FAINT = 48;
 // A message that does not arrive ends at a fence, just before a stopped node, or else on its way.
 const LOST_AT = { node: 0.88, way: 0.62 };
 const AT_FENCE_PX = 14;
+// A message's label is at this share of its curve, and appears when the message has passed it.
+const LABEL_AT = 0.35;
 
 /** @param {Drawing} drawing */
 function lostAt({ state, fences }, points, { peer }) {
@@ -28,10 +31,19 @@ function lostAt({ state, fences }, points, { peer }) {
   return state.isUp(peer) ? LOST_AT.way : LOST_AT.node;
 }
 
-/** @param {Event} event */
-function isProminent({ prober, isAside, routine }, observer) {
-  if (!prober) return !routine;
-  return observer ? prober === observer : !isAside;
+/**
+ * Whether a message is drawn in full. One that is unrelated to the event in focus is not.
+ *
+ * @param {Drawing} drawing
+ * @param {Event} event
+ */
+function isProminent({ observer, focus }, { node, peer, prober, probed, isAside, routine }) {
+  if (!prober) {
+    const ends = observer ? [observer] : [focus?.node, focus?.peer].filter(Boolean);
+    return !routine && (!ends.length || ends.includes(node) || ends.includes(peer));
+  }
+  if (observer) return prober === observer;
+  return !isAside && (!focus?.node || prober === focus.node || probed === subjectOf(focus));
 }
 
 /**
@@ -51,12 +63,35 @@ function flightOf(drawing, event, time, recordedUntil) {
 }
 
 /**
+ * Labels the first message of each kind; of many kinds, the newest ones.
+ *
+ * @param {Drawing} drawing
+ * @param {(ReturnType<typeof flightOf> & {label?: string, tone: string})[]} messages
+ */
+function labelMessages({ labels, annotations }, messages) {
+  const firstByText = new Map();
+  for (const message of messages) {
+    const text = message.isLost ? `${message.label} lost` : message.label;
+    const isUnderWay = message.isLost || message.share > LABEL_AT;
+    if (isUnderWay && !firstByText.has(text)) firstByText.set(text, message);
+  }
+  for (const [text, message] of [...firstByText].slice(-annotations.remaining("messages"))) {
+    const { isLost, points, curve } = message;
+    annotations.label("messages", classesOf(message), () =>
+      isLost ? labels.onCurve(points, text, 0.45) : labels.onCurve(curve, text, LABEL_AT),
+    );
+  }
+}
+
+const classesOf = ({ isLost, tone }) => (isLost ? "lost bad" : `notable ${tone}`);
+
+/**
  * @param {Drawing} drawing
  * @param {import("../../model/history.js").History} history
  * @param {boolean} isStill Whether messages appear complete instead of moving.
  */
 export function messageLines(drawing, history, isStill) {
-  const { ring, time, observer, labels, show } = drawing;
+  const { ring, time, observer, labels } = drawing;
   const recent = history
     .recent(time, 2 * ROUND_S)
     .filter(
@@ -70,6 +105,7 @@ export function messageLines(drawing, history, isStill) {
       .map((event) => ({
         ...flightOf(drawing, event, isStill ? Infinity : time, history.end),
         label: event.label,
+        isFading: endOf(event) - time < FADE_S / 2,
         tone: event.tone ?? "",
         attributes: {
           opacity: Math.min(1, (endOf(event) - time) / FADE_S).toFixed(2),
@@ -78,28 +114,29 @@ export function messageLines(drawing, history, isStill) {
         },
       }));
   const prominent = select(
-    recent.filter((event) => isProminent(event, observer)),
+    recent.filter((event) => isProminent(drawing, event)),
     ({ at, until }) => until ?? at + SHOWN_S.prominent,
     MAX_PROMINENT,
   );
   const concerns = ({ node, peer }) => !observer || node === observer || peer === observer;
   const faint = select(
-    recent.filter((event) => !isProminent(event, observer) && concerns(event)),
+    recent.filter((event) => !isProminent(drawing, event) && concerns(event)),
     ({ at, arrives }) => (arrives ?? at + FLIGHT_S) - FLIGHT_S + SHOWN_S.faint,
     MAX_FAINT,
   );
   for (const { isLost, points } of prominent) if (isLost) labels.reserve(pointAt(points, 1), 14);
+  labelMessages(
+    drawing,
+    prominent.filter(({ isFading }) => !isFading),
+  );
 
   const faintShape = ({ points, isLost, tone, attributes }) => {
     const end = isLost ? cross(pointAt(points, 1), 3) : disc(pointAt(points, 1), 2.5, "head");
     return tree("g", { class: `routine ${tone}`, ...attributes }, line(points), end);
   };
-  const prominentShape = ({ curve, points, share, isLost, label, tone, attributes }) => {
-    const name = isLost ? "lost bad" : `notable ${tone}`;
-    if (isLost) show(labels.onCurve(points, `${label} lost`, 0.45), name);
-    else if (share > 0.35) show(labels.onCurve(curve, label, 0.35), name);
+  const prominentShape = ({ points, isLost, tone, attributes }) => {
     const shapes = isLost ? [line(points), cross(pointAt(points, 1), 6)] : arrow(points, 11);
-    return tree("g", { class: name, ...attributes }, ...shapes);
+    return tree("g", { class: classesOf({ isLost, tone }), ...attributes }, ...shapes);
   };
   return [...faint.map(faintShape), ...prominent.map(prominentShape)];
 }

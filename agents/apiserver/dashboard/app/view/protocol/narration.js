@@ -1,6 +1,7 @@
 // The words beside the ring: the caption above it, and the Events tab.
 
 import { isHeadline, isNotable, shownAt } from "../../model/protocol/events.js";
+import { focusOf } from "../../model/protocol/focus.js";
 import {
   detourText,
   detoursOf,
@@ -24,8 +25,6 @@ import { tree } from "../patch.js";
  * @typedef {import("../../model/protocol/state.js").ProtocolState} State
  */
 
-// After this time without an event, the caption describes the state instead.
-const HEADLINE_SHOWN_S = 6;
 const MAX_FACTS = 5;
 
 /** Returns a text that wraps after spaces and commas, and not at the hyphens of names. */
@@ -105,10 +104,9 @@ function factsOf(state, observer, time) {
       return { tone: "warn", text };
     },
   );
-  const detours = detoursOf(state, viewers).map((each) => ({
-    tone: "detour",
-    text: `Packets take a detour: ${detourText(each)}.`,
-  }));
+  const detours = detoursOf(state, viewers)
+    .sort((one, other) => other.hops.length - one.hops.length)
+    .map((each) => ({ tone: "detour", text: `Packets take a detour: ${detourText(each)}.` }));
   return [...detours.slice(0, 2), ...beliefs, ...timers, ...detours.slice(2)];
 }
 
@@ -156,8 +154,7 @@ export function caption(history, time, observer) {
     tone: truth ? "neutral" : "good",
     text: `${history.protocol?.name}: no node doubts another.`,
   };
-  const headline =
-    state.headline && time - state.headline.at < HEADLINE_SHOWN_S ? state.headline : null;
+  const headline = focusOf(state, time);
   const latest = history
     .recent(time, 1)
     .findLast((each) => isNotable(each) && shownAt(each) <= time);
@@ -213,6 +210,7 @@ function logList(state, observer, onSeek) {
   const entry = (event) => {
     const update = state.updates.get(event.update);
     const reach = update && update.origin === event && reachOf(update);
+    const more = (event.burst?.count ?? 1) - 1;
     const onclick = () => onSeek(shownAt(event));
     return tree(
       "li",
@@ -223,6 +221,7 @@ function logList(state, observer, onSeek) {
         tree("span", { class: "soft when" }, clock(shownAt(event))),
         ...words(event.text),
         reach && tree("span", { class: "known" }, ` (${reach.known} of ${reach.total} know)`),
+        more > 0 && tree("span", { class: "soft" }, ` (and ${counted(more, "more route change")})`),
       ),
     );
   };

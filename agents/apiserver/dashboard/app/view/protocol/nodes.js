@@ -1,7 +1,8 @@
 // The nodes on the ring, and the tags beside them.
 
+import { subjectOf } from "../../model/protocol/focus.js";
 import { shortNames } from "../../model/protocol/labels.js";
-import { opinionsOf, timeLeft } from "../../model/protocol/summary.js";
+import { opinionsOf, someNames, timeLeft } from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
 import { arc, centeredText, disc } from "./shapes.js";
 
@@ -14,6 +15,8 @@ const STATUS_WORDS = new Map([
 ]);
 // A node's tag shows its own note, such as a refutation, for this long.
 const NOTE_SHOWN_S = 2;
+// The summary is one line, so it counts larger groups.
+const MAX_NAMES_IN_SUMMARY = 2;
 
 /**
  * Returns what is believed of a node: its tone, and the words for it from long to short.
@@ -38,42 +41,64 @@ function verdictOf({ state, observer }, name) {
   return { tone, texts: [`${who}: ${word}`, word] };
 }
 
-/** @param {Drawing} drawing */
+/**
+ * Returns a node's tag: its texts from long to short, and the word for it in the summary.
+ *
+ * @param {Drawing} drawing
+ * @returns {{name: string, tone: string, texts: string[], word: string}[]} Empty if all is normal.
+ */
 function tagOf(drawing, name) {
-  const { state, observer, timers, time, ring } = drawing;
+  const { state, observer, timers, time } = drawing;
   const { tone, texts } = verdictOf(drawing, name);
   const timer = timers.get(name);
   const note = state.log.findLast(
     ({ kind, node, update }) => kind === "note" && update && node === name,
   );
   if (!observer && note?.label && time - note.at < NOTE_SHOWN_S)
-    return { name, tone: note.tone ?? "neutral", texts: [note.label], rank: 0 };
+    return [{ name, tone: note.tone ?? "neutral", texts: [note.label], word: note.label }];
   if (timer && tone !== "bad") {
     const left = timeLeft(timer.until, time);
     const words = tone === "good" ? [timer.label ?? ""] : texts;
-    return {
-      name,
-      tone: "warn",
-      texts: [...words.map((text) => `${text} · ${left}`), left],
-      rank: 0,
-    };
+    const timed = [...words.map((text) => `${text} · ${left}`), left];
+    return [{ name, tone: "warn", texts: timed, word: words.at(-1) ?? "timer" }];
   }
-  // In a crowd, the color is enough for what is normal.
-  const isPlain = tone === "good" && (!observer || ring.names.length > 12);
-  return { name, tone, texts: isPlain ? [] : texts, rank: name === observer ? -1 : 1 };
+  const word = texts.at(-1);
+  return word && tone !== "good" ? [{ name, tone, texts, word }] : [];
+}
+
+/**
+ * Labels all these nodes if the limit allows that, and otherwise only the observer and the node in
+ * focus. The others are summarized, such as `failed: node-1 and node-2`.
+ *
+ * @param {Drawing} drawing
+ * @param {import("../../model/protocol/focus.js").LabelKind} kind
+ * @param {ReturnType<typeof tagOf>} tags
+ */
+function labelOrSummarize({ observer, focus, labels, annotations }, kind, tags) {
+  const allFit = tags.length <= annotations.remaining(kind);
+  const groups = new Map();
+  for (const { name, tone, texts, word } of tags) {
+    const isWanted = allFit || name === observer || name === subjectOf(focus);
+    if (isWanted && annotations.label(kind, tone, () => labels.atNode(name, ...texts))) continue;
+    groups.set(word, { tone, names: [...(groups.get(word)?.names ?? []), name] });
+  }
+  for (const [word, { tone, names }] of groups)
+    annotations.summarize(tone, `${word}: ${someNames(names, MAX_NAMES_IN_SUMMARY)}`);
 }
 
 /** @param {Drawing} drawing */
-export function tagNodes(drawing) {
-  const { state, ring, labels, show } = drawing;
-  for (const name of ring.names) {
-    const word = STATUS_WORDS.get(state.members.get(name)?.status?.state ?? "");
-    if (word) show(labels.atNode(name, word), "truth");
-  }
-  const tags = ring.names.map((name) => tagOf(drawing, name)).filter(({ texts }) => texts.length);
-  const isCrowded = tags.length > 8;
-  for (const { name, tone, texts } of tags.sort((one, other) => one.rank - other.rank))
-    show(labels.atNode(name, ...texts.slice(isCrowded ? 1 : 0), ...texts.slice(-1)), tone);
+export function tagBeliefs(drawing) {
+  const tags = drawing.ring.names.flatMap((name) => tagOf(drawing, name));
+  labelOrSummarize(drawing, "nodes", tags);
+}
+
+/** @param {Drawing} drawing */
+export function tagStoppedNodes(drawing) {
+  const tags = drawing.ring.names.flatMap((name) => {
+    const word = STATUS_WORDS.get(drawing.state.members.get(name)?.status?.state ?? "");
+    return word ? [{ name, tone: "truth", texts: [word], word }] : [];
+  });
+  labelOrSummarize(drawing, "faults", tags);
 }
 
 /**

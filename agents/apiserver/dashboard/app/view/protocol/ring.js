@@ -1,13 +1,15 @@
 // Draws a protocol's state at one moment. Faults, the truth, are in ink; beliefs are in color.
 
+import { focusOf } from "../../model/protocol/focus.js";
 import { Ring } from "../../model/protocol/geometry.js";
-import { LABEL_SIZE, Labels } from "../../model/protocol/labels.js";
+import { Labels } from "../../model/protocol/labels.js";
 import { runningTimers, spreadingUpdate, upNodes } from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
-import { detourLines, directLines, doubtLines, faultLines, spreadLines } from "./lines.js";
+import { Annotations } from "./annotations.js";
+import { faultLines } from "./faults.js";
+import { detourLines, directLines, doubtLines, spreadLines } from "./lines.js";
 import { messageLines } from "./messages.js";
-import { nodeShapes, tagNodes } from "./nodes.js";
-import { pill } from "./shapes.js";
+import { nodeShapes, tagBeliefs, tagStoppedNodes } from "./nodes.js";
 
 /**
  * @typedef {object} Drawing What the parts of the picture are drawn from.
@@ -20,9 +22,9 @@ import { pill } from "./shapes.js";
  * @property {import("../../model/protocol/state.js").Update | undefined} update
  * @property {import("../../model/protocol/labels.js").Measure} measure
  * @property {number[][]} fences The points of the lines that separate the sides of partitions.
- * @property {Labels} labels
- * @property {(box: import("../../model/protocol/labels.js").Box | null, name: string) => void} show
- *   Draws a label that has been placed, above all lines.
+ * @property {import("../../model/protocol/events.js").Event | null} focus
+ * @property {Labels} labels Finds places for labels.
+ * @property {Annotations} annotations
  */
 
 /**
@@ -34,7 +36,7 @@ export const observerOf = (state, selected) =>
   state.nodes.find((name) => selected === `machine/${name}`) ?? "";
 
 /**
- * Returns the picture of a history at a time.
+ * Returns the picture of a history at a time, and the summary of what it leaves without a label.
  *
  * @param {import("../../model/history.js").History} history
  * @param {number} time
@@ -45,20 +47,20 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const state = history.stateAt(time);
   const observer = observerOf(state, selected);
   const viewers = observer ? [observer] : upNodes(state);
-  /** @type {(import("../patch.js").Tree | null)[]} */
-  const pills = [];
+  const annotations = new Annotations();
   /** @type {Drawing} */
   const drawing = {
-    ...{ state, ring, time, observer, viewers, measure },
+    ...{ state, ring, time, observer, viewers, measure, annotations },
+    focus: focusOf(state, time),
     timers: runningTimers(state, viewers, time),
     update: spreadingUpdate(state, time),
     fences: [],
     labels: new Labels(ring, measure),
-    show: (box, name) => pills.push(pill(box, LABEL_SIZE, name)),
   };
   // The order of these calls is the priority of their labels.
-  tagNodes(drawing);
+  tagBeliefs(drawing);
   const faults = faultLines(drawing);
+  tagStoppedNodes(drawing);
   const doubts = doubtLines(drawing);
   const detours = detourLines(drawing);
   const messages = messageLines(drawing, history, isStill);
@@ -67,13 +69,14 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
     spread: spreadLines(drawing),
     ...{ faults, messages, detours, doubts },
     nodes: nodeShapes(drawing),
-    labels: pills,
+    labels: annotations.pills,
   };
   const { width, height } = ring;
   const viewBox = `0 0 ${width} ${height}`;
-  return tree(
+  const picture = tree(
     "svg",
     { class: "ring", width, height, viewBox, role: "group", "aria-label": "Nodes" },
     ...Object.entries(layers).map(([name, shapes]) => tree("g", { class: name }, ...shapes)),
   );
+  return { picture, summary: annotations.summary };
 }

@@ -1,4 +1,4 @@
-// The Protocol view: the caption, the ring and its legend, and the content of the Events tab.
+// The Protocol view: the caption, the ring with its summary and legend, and the Events tab.
 
 import { Ring } from "../../model/protocol/geometry.js";
 import { shortNames } from "../../model/protocol/labels.js";
@@ -50,6 +50,7 @@ export function protocolView({ onChoose, onSeek }) {
   const onclick = (event) => onChoose(keyAt(event.target), event);
   const area = h("div", { class: "ring-area", onclick, onkeydown });
   const words = h("div", { class: "caption" });
+  const rest = h("ul", { class: "ring-summary", "aria-label": "Summary" });
   const legend = h("ul", { class: "ring-legend", "aria-label": "Legend" });
   const narration = h("div", { class: "narration" });
   const measure = textMeasure();
@@ -77,7 +78,7 @@ export function protocolView({ onChoose, onSeek }) {
   }
 
   return {
-    element: h("div", { class: "protocol" }, words, area, legend),
+    element: h("div", { class: "protocol" }, words, area, rest, legend),
     narration,
     /**
      * @param {import("../../model/player.js").Player} player
@@ -86,7 +87,9 @@ export function protocolView({ onChoose, onSeek }) {
     update({ history, time, isLive, isPlaying }, { selected, isStill, withText }) {
       fitRing(history.stateAt(time).nodes);
       if (withText) drawText(history, time, selected, !isLive && !isPlaying);
-      patch(area, ringPicture(history, time, ring, { selected, isStill, measure }));
+      const { picture, summary } = ringPicture(history, time, ring, { selected, isStill, measure });
+      patch(area, picture);
+      patch(rest, ...summary);
     },
     focus: (key) =>
       members()
