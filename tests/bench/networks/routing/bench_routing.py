@@ -1,0 +1,168 @@
+"""How soon gossip, Weave and the real babeld route around many failed links.
+
+``python -m tests.bench.networks.routing.bench_routing [SYSTEM …] [GRAPH …]``
+
+Each trial starts a full mesh and counts what its idle nodes send.  It then exchanges echoes between
+all pairs, cuts every link that is not in the graph, and waits until all echoes are answered again.
+Finally it counts the idle traffic with the cuts in place.  The trials of a system overlap, because
+they mostly wait.  babeld needs root and the Debian package of that name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import statistics
+import sys
+import time
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from tests.bench.networks.routing import babel_network
+from tests.bench.networks.routing.echoes import Echoes, running_echoes
+from tests.bench.networks.routing.graphs import GRAPHS, Graph
+from tests.bench.networks.routing.pod_network import PodNetwork, pod_network
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    Network = PodNetwork | babel_network.BabelNetwork
+
+# Gossip's recovery time may be at most this share of babeld's.
+TARGET_RATIO: Final = 0.3
+# Two of gossip's and Weave's full exchanges, and about four of babeld's.
+IDLE_S: Final = 60.0
+# Weave needs up to 60 s to notice a silent peer.
+RECOVERY_LIMIT_S: Final = 90.0
+_SENT_BYTES: Final = "/sys/class/net/eth0/statistics/tx_bytes"
+
+
+class System(NamedTuple):
+    """``concurrency`` is how many of its trials may start or exchange echoes at a time."""
+
+    start: Callable[[Graph], contextlib.AbstractAsyncContextManager[Network]]
+    concurrency: int
+
+
+SYSTEMS: Final = {
+    "gossip": System(functools.partial(pod_network, "gossip"), 1),
+    "weave": System(functools.partial(pod_network, "weave"), 4),
+    "babeld": System(babel_network.babel_network, len(GRAPHS)),
+}
+# Gossip runs alone, because only its recovery is short enough to depend on the host's load.
+STAGES: Final = (("gossip",), ("weave", "babeld"))
+
+
+class Result(NamedTuple):
+    """``recovery_s`` is None without a recovery; traffic is in bytes per second and node."""
+
+    recovery_s: float | None
+    healthy_traffic: float
+    cut_traffic: float
+
+
+async def run_trial(system: System, graph: Graph, busy: asyncio.Semaphore) -> Result:
+    """Measure one system on one graph."""
+    async with contextlib.AsyncExitStack() as stack:
+        async with busy:
+            network = await stack.enter_async_context(system.start(graph))
+            async with running_echoes(network) as echoes:
+                await _until_mesh_delivers(echoes, graph)
+        healthy_traffic = await _idle_traffic(network)
+
+        async with busy, running_echoes(network) as echoes:
+            await _until_mesh_delivers(echoes, graph)
+            began = time.monotonic()
+            await network.cut(graph.cuts)
+            recovery_s = await echoes.until_stable(began, RECOVERY_LIMIT_S)
+        return Result(recovery_s, healthy_traffic, await _idle_traffic(network))
+
+
+async def _until_mesh_delivers(echoes: Echoes, graph: Graph) -> None:
+    if await echoes.until_stable(time.monotonic(), RECOVERY_LIMIT_S) is None:
+        raise RuntimeError(f"{graph.name}: echoes are lost before any link is cut")
+
+
+async def _idle_traffic(network: Network) -> float:
+    """Return the bytes per second that a node sends on average, without echoes."""
+
+    async def of_node(node: int) -> float:
+        before, began = int(await network.read_file(node, _SENT_BYTES)), time.monotonic()
+        await asyncio.sleep(IDLE_S)
+        sent = int(await network.read_file(node, _SENT_BYTES)) - before
+        return sent / (time.monotonic() - began)
+
+    return statistics.mean(await asyncio.gather(*map(of_node, range(len(network.addresses)))))
+
+
+async def run_stage(names: Sequence[str], graphs: Sequence[Graph]) -> dict[tuple[str, str], Result]:
+    """Run all trials of these systems; the results are by the names of system and graph."""
+    trials = {}
+    async with asyncio.TaskGroup() as group:
+        for name in names:
+            busy = asyncio.Semaphore(SYSTEMS[name].concurrency)
+            for graph in graphs:
+                trials[name, graph.name] = group.create_task(run_trial(SYSTEMS[name], graph, busy))
+    return {key: trial.result() for key, trial in trials.items()}
+
+
+def print_results(
+    names: Sequence[str], graphs: Sequence[Graph], results: Mapping[tuple[str, str], Result]
+) -> None:
+    """Print a Markdown table of recovery times, and one of idle traffic."""
+    has_ratio = {"gossip", "babeld"} <= set(names)
+    ratio_title = [f"gossip / babeld (target: {TARGET_RATIO})"] if has_ratio else []
+    _print_header("Graph", "Nodes", "Cut links", *names, *ratio_title)
+    for graph in graphs:
+        times = {name: results[name, graph.name].recovery_s for name in names}
+        ratio = [_format_ratio(times["gossip"], times["babeld"])] if has_ratio else []
+        _print_row(
+            graph.name, graph.nodes, len(graph.cuts), *map(_format_s, times.values()), *ratio
+        )
+
+    _print_header("Idle B/s per node: healthy, with cuts", *names)
+    for graph in graphs:
+        row = [results[name, graph.name] for name in names]
+        _print_row(graph.name, *(f"{r.healthy_traffic:,.0f}; {r.cut_traffic:,.0f}" for r in row))
+
+
+def _format_s(seconds: float | None) -> str:
+    return f"> {RECOVERY_LIMIT_S:.0f} s" if seconds is None else f"{seconds:.1f} s"
+
+
+def _format_ratio(ours_s: float | None, theirs_s: float | None) -> str:
+    return "none" if ours_s is None or theirs_s is None else f"{ours_s / theirs_s:.2f}"
+
+
+def _print_header(*titles: str) -> None:
+    print()
+    _print_row(*titles)
+    print("|---" * len(titles) + "|")
+
+
+def _print_row(*cells: object) -> None:
+    print(f"| {' | '.join(map(str, cells))} |")
+
+
+def main(arguments: Sequence[str] = ()) -> None:
+    """Run the named systems on the named graphs; the default for each is all of them."""
+    known = [*SYSTEMS, *(graph.name for graph in GRAPHS)]
+    if unknown := [each for each in arguments if each not in known]:
+        sys.exit(f"unknown system or graph {unknown[0]!r} (known: {', '.join(known)})")
+    graphs = [graph for graph in GRAPHS if graph.name in arguments] or GRAPHS
+    names = [name for name in SYSTEMS if name in arguments] or list(SYSTEMS)
+    if "babeld" in names and (reason := babel_network.why_not()):
+        print(f"skipping babeld: {reason}")
+        names.remove("babeld")
+
+    results = {}
+    for stage in STAGES:
+        if chosen := [name for name in stage if name in names]:
+            results |= asyncio.run(run_stage(chosen, graphs))
+            print(f"measured {' and '.join(chosen)}; load {os.getloadavg()[1]:.1f}", flush=True)
+    print_results(names, graphs, results)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
