@@ -50,12 +50,13 @@ async def _run_steps(demo: Demo, steps: list[dict[str, Any]]) -> None:
             for step in steps:
                 await asyncio.sleep(PAUSE_S)
                 demo.step(step["text"])
-                started, left = time.time(), step.get("expect", [])
+                started, left = time.time(), list(step.get("expect", []))
                 if "apply" in step:
                     await _apply(demo, step["apply"])
                 await _run(demo, step["run"])
+                waiting = _expect(events, newest, left, list(step.get("show", [])), started)
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(_expect(events, newest, left, started), CONVERGENCE_S)
+                    await asyncio.wait_for(waiting, CONVERGENCE_S)
                 demo.require(not left, f"no daemon reported {[each['match'] for each in left]}")
                 await _run(demo, step.get("check", []))
             await asyncio.sleep(PAUSE_S)
@@ -89,20 +90,38 @@ async def _in_order(lines: AsyncIterator[Any]) -> AsyncIterator[Any]:
 
 
 async def _expect(
-    events: AsyncIterator[Any], newest: dict[object, Any], left: list[Any], since: float
+    events: AsyncIterator[Any],
+    newest: dict[object, Any],
+    required: list[Any],
+    optional: list[Any],
+    since: float,
 ) -> None:
-    """Print and remove each expectation once it is met; ``newest`` keeps the nodes' state."""
-    while left:
+    """Print and remove each expectation once it is met, until no required one is left.
+
+    ``newest`` keeps the nodes' state.
+    """
+    while required:
         event = await anext(events)
         if event["kind"] == "status" and event["state"] != "up":
             newest.update({k: {} for k, v in newest.items() if v.get("node") == event["node"]})
         newest[event["kind"], event.get("node"), event.get("peer")] = event
-        for each in [e for e in left if event["t"] >= since and _matches(event, e["match"])]:
-            count = sum(_matches(known, each["match"]) for known in newest.values())
-            if count >= each.get("count", 1):
-                left.remove(each)
+        if event["t"] < since:
+            continue
+        for expectations in (optional, required):
+            for each in [each for each in expectations if _is_met(each, event, newest)]:
+                expectations.remove(each)
                 text = each.get("say") or event["text"]
                 print(f"  {event['t'] - since:5.1f} s  {text}", flush=True)
+
+
+def _is_met(
+    expectation: Mapping[str, Any], event: Mapping[str, Any], newest: Mapping[object, Any]
+) -> bool:
+    patterns = expectation["match"]
+    if not _matches(event, patterns):
+        return False
+    count = sum(_matches(known, patterns) for known in newest.values())
+    return bool(count >= expectation.get("count", 1))
 
 
 def _matches(event: Mapping[str, Any], patterns: Mapping[str, str]) -> bool:

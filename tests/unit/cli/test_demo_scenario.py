@@ -23,7 +23,7 @@ def belief(node, state, t=1.0):
 def play(monkeypatch, tmp_path, capsys):
     """Run one step on lines of events whose times are relative to its start; return its output."""
 
-    async def run(expect, *lines):
+    async def run(expect, *lines, show=()):
         async def frames(query):
             yield {"now": 1, "events": [{"t": 0, "kind": "links"}]}
             start = time.time()
@@ -38,7 +38,8 @@ def play(monkeypatch, tmp_path, capsys):
         monkeypatch.setattr(demo_scenario, "PAUSE_S", 0)
         monkeypatch.setattr(demo_scenario, "CONVERGENCE_S", 0.1)
         demo = Demo("mine", networks.find("gossip"), tmp_path, keep=False)
-        await demo_scenario._run_steps(demo, [{"text": "Step", "run": [], "expect": expect}])
+        step = {"text": "Step", "run": [], "expect": expect, "show": show}
+        await demo_scenario._run_steps(demo, [step])
         return [line.partition(" s  ")[2] for line in capsys.readouterr().out.splitlines()[4:]]
 
     return run
@@ -63,6 +64,16 @@ async def test_a_count_covers_only_the_current_beliefs_of_running_nodes(play, be
     assert await play([expect], (2, [first, last])) == ["both"]
     with pytest.raises(DemoError, match=r"step 1: no daemon reported .*alive"):
         await play([expect], (2, [first, *between, last]))
+
+
+async def test_an_optional_event_is_printed_but_not_awaited(play):
+    expect, show = [{"match": {"state": "failed"}}], [{"match": {"state": "suspect"}}]
+    suspect, failed = belief("a", "suspect"), belief("a", "failed", 1.2)
+    assert await play(expect, (2, [suspect, failed]), show=show) == [
+        "a believes suspect",
+        "a believes failed",
+    ]
+    assert await play(expect, (2, [failed]), show=show) == ["a believes failed"]
 
 
 async def test_an_event_from_before_the_step_is_no_evidence(play):
