@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
+from podwire.emulator.base.text.phrases import listed
+
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 
@@ -32,6 +34,8 @@ class Belief(NamedTuple):
     via: str = ""
     # A timer's label, its start and end on the loop's clock, and its description.
     timer: tuple[str, float, float, str] = ("", 0.0, 0.0, "")
+    # All relays to the peer's pods, starting with ``via``, if the daemon knows them.
+    relays: tuple[str, ...] = ()
 
 
 def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
@@ -96,10 +100,11 @@ class ProtocolReport:
 
         A message without a text is routine, and so is one that repeats a recent text.
         """
-        self.compare()
         if kind == "received":
-            self._source, text = peer, ""
-            self._loop.call_soon(self.compare)
+            self.learn_from(peer)
+            text = ""
+        else:
+            self.compare()
         if peer in self.ignored:
             return
         if len(self._events) < (MAX_MESSAGES if text or kind == "received" else MAX_MESSAGES // 2):
@@ -107,6 +112,12 @@ class ProtocolReport:
             self.add(kind, peer, label=label, text=text, tone=text and tone, routine=routine)
         else:
             self._dropped += 1
+
+    def learn_from(self, peer: str) -> None:
+        """Attribute the next changes to a peer, whose message is about to be handled."""
+        self.compare()
+        self._source = peer
+        self._loop.call_soon(self.compare)
 
     def compare(self) -> None:
         """Report the changed beliefs; those that follow a received message were learned from it."""
@@ -120,7 +131,7 @@ class ProtocolReport:
         self._is_behind = len(self._events) >= MAX_EVENTS
 
     def _changes(self, peer: str, old: Belief, new: Belief, source: str) -> None:
-        state, tone, text, update, via, (label, since, until, about) = new
+        state, tone, text, update, via, (label, since, until, about), relays = new
         routine, news = self._is_behind, {}
         if routine and update:
             news = {"update": update}
@@ -133,8 +144,8 @@ class ProtocolReport:
             self.add("note", label=state, tone=tone, text=text, routine=routine, **news)
         elif peer != self.node and (state, tone, update) != (old.state, old.tone, old.update):
             self.add("belief", peer, state=state, tone=tone, text=text, routine=routine, **news)
-        if via != old.via:
-            how = "directly" if via == peer else f"through {via}"
+        if via != old.via or relays not in ((), old.relays):
+            how = "directly" if via == peer else f"through {listed(relays or [via])}"
             text = f"sends packets for {peer} {how}" if via else f"has no route to {peer}"
             self.add("route", peer, via=via, text=f"{self.node} {text}", routine=routine)
         if old.timer[0] not in ("", label):
