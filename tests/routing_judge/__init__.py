@@ -21,5 +21,5 @@ core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py`` has 
 ``cases`` generates the ``changes`` to a ``graph``.  ``network`` runs the members and ``traffic``
 the pods' packets.  ``runner`` applies each step, and ``referee`` has ``route_checks`` and
 ``member_checks`` compare the nodes' tables with the graph, by the step's ``deadlines``.
-``baseline`` has the measurements of version 0.3.0.
+``baseline`` has the measurements of version 0.3.0, and ``pods`` replaces ``network`` by a cluster.
 """

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from tests.routing_judge.cases import THEMES, case_of
 from tests.routing_judge.families import FAMILIES
+from tests.routing_judge.pods.runner import run_case_with_pods
 from tests.routing_judge.report import describe, summary
 from tests.routing_judge.runner import run_case
 
@@ -32,6 +33,7 @@ def _arguments() -> argparse.Namespace:
     add("--nodes", type=int, default=0, help="the size of every cluster (default: 4 to 30)")
     add("--family", choices=FAMILIES, default="", help="the first graph of every case")
     add("--theme", choices=THEMES, default="", help="the kind of changes of every case")
+    add("--pods", action="store_true", help="run whole clusters with pods, up to a first join")
     add("--jobs", type=int, default=1, help="concurrent cases")
     add("-v", "--verbose", action="count", default=0, help="print all steps; twice: all events")
     args = parser.parse_args()
@@ -42,12 +44,15 @@ def _arguments() -> argparse.Namespace:
 
 def _run(args: argparse.Namespace, seed: int) -> Result:
     case = case_of(seed, args.nodes, args.family, args.theme)
+    if args.pods:
+        return run_case_with_pods(case)
     return run_case(case, is_traced=args.verbose > 1)
 
 
 def _replay_options(args: argparse.Namespace) -> str:
     values = {name: getattr(args, name) for name in ("nodes", "family", "theme")}
-    return "".join(f" --{name} {value}" for name, value in values.items() if value)
+    options = "".join(f" --{name} {value}" for name, value in values.items() if value)
+    return options + (" --pods" if args.pods else "")
 
 
 def main() -> int:

@@ -26,6 +26,8 @@ TRAFFIC = {
     6: (2.02, 220.9, 1910),
     10: (2.02, 221.5, 3056),
     16: (2.04, 223.9, 4812),
+    30: (2.04, 225.0, 8902),
+    100: (2.04, 226.2, 29362),
 }
 # By the number of nodes: the median and the maximum of the seconds until all list a dead node.
 DETECTION_S = {
@@ -33,6 +35,8 @@ DETECTION_S = {
     6: (5.7, 7.0),
     10: (5.6, 6.9),
     16: (6.5, 7.9),
+    30: (7.4, 8.7),
+    100: (9.8, 10.4),
 }
 # The maximum of a sample underestimates what thousands of cases reach.
 DETECTION_MARGIN = 1.15

@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from tests.routing_judge.observation import Observed
     from tests.routing_judge.results import Result
 
+# Lifeguard's timeout is shortest once this many members have suspected a node.
+MIN_ACCUSERS = 3
+
 
 class MemberChecks:
     """Checks a whole case; call ``begin`` for each step and ``check`` periodically."""
@@ -61,12 +64,13 @@ class MemberChecks:
         allowed_s = baseline.detection_bound_s(graph.size)
         if is_mesh_death:
             self._detection = "in a full mesh"
-        elif is_split or graph.loss or graph.latency_s:
-            self._detection = "with a partition, loss or latency"
+        elif is_split or len(graph.running) < MIN_ACCUSERS or graph.loss or graph.latency_s:
+            self._detection = "with few accusers, loss or latency"
             allowed_s = limits.IMPAIRED_DETECTION_S
         else:
             self._detection = "on other graphs"
-            allowed_s += self._deadlines.recovery_s
+            # In version 0.3.0, two deaths together take up to twice as long.
+            allowed_s = len(victims) * allowed_s + self._deadlines.recovery_s
         self._undetected = {}
         for observer, victim in itertools.product(graph.running, victims):
             host = network.hosts[observer]

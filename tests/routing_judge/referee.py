@@ -50,7 +50,7 @@ class Referee:
         routes.check()
         self.members.check()
         if self._step.interrupted_after_s is not None:
-            return now >= deadlines.began_at + self._step.interrupted_after_s
+            return round(now - deadlines.began_at, 2) >= self._step.interrupted_after_s
         if self._result.failures:
             self._gives_up_at = min(self._gives_up_at, now + AFTER_FAILURE_S)
         end = max(deadlines.earliest_end, routes.correct_since + deadlines.watch_s)
