@@ -1,11 +1,11 @@
-"""podwire compare: run one failure scenario on several pod networks and compare the results."""
+"""podwire compare: compare pod networks in one failure scenario, or on topologies."""
 
 from __future__ import annotations
 
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.output_file import write_output_file
@@ -13,15 +13,26 @@ from podwire.emulator.cluster.spec.fabric.layout import MAX_RACKS
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.emulator.compare.results import Run, Table
+    from podwire.emulator.compare.results import Table
     from podwire.emulator.compare.runs import Failure, Job
+    from podwire.emulator.compare.topology.runs import Job as TopologyJob
+
+T = TypeVar("T")
 
 DEFAULT_NETWORKS: Final = "flannel,calico,reflectors,gossip,weave"
 # One dead node, and two that are alive to notice it.
 MIN_NODES: Final = 3
 MAX_NODES: Final = 1000
 MAX_LOSS_PERCENT: Final = 50
+DEFAULT_NODES: Final = "5"
+# A square grid, and two equal halves around a bridging node.
+DEFAULT_TOPOLOGY_NODES: Final = "9"
+# Longer than Weave's heartbeat timeout of 60 s.
+DEFAULT_SETTLE: Final = "90s"
+# A multiple of the intervals in which gossip and Weave send their full state.
+DEFAULT_DURATION: Final = "60s"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -34,9 +45,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--nodes",
-        default="5",
         metavar="N,…",
-        help=f"cluster sizes, from {MIN_NODES} to {MAX_NODES} nodes (default: 5)",
+        help=f"cluster sizes, from {MIN_NODES} to {MAX_NODES} nodes, or to 100 with --topology "
+        f"(default: {DEFAULT_NODES}, or {DEFAULT_TOPOLOGY_NODES} with --topology)",
     )
     parser.add_argument(
         "--racks",
@@ -50,6 +61,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="0",
         metavar="PERCENT,…",
         help=f"packet loss rates, up to {MAX_LOSS_PERCENT} percent, such as 0,5,10 (default: 0)",
+    )
+    _add_topology_arguments(parser)
+    parser.add_argument(
+        "--set",
+        dest="fixed",
+        action="append",
+        default=[],
+        metavar="[NETWORK:]FIELD=VALUE",
+        help="set a field of the cluster file's network section, for all networks or for one; "
+        "can be repeated",
+    )
+    parser.add_argument(
+        "--sweep",
+        dest="swept",
+        action="append",
+        default=[],
+        metavar="[NETWORK:]FIELD=VALUE,…",
+        help="run with each value of such a field, as in probeInterval=500ms,1s; if repeated, "
+        "with every combination",
     )
     parser.add_argument(
         "--runs",
@@ -84,19 +114,81 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIRECTORY",
         help="write SVG charts of the results to this directory (default: no charts)",
     )
+    parser.add_argument(
+        "-o",
+        "--output",
+        choices=("table", "json"),
+        help="output format; json needs a topology (default: table)",
+    )
+
+
+def _add_topology_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--topology",
+        metavar="NAME,…",
+        help="instead of the failure scenario, cut the full mesh down to these topologies: mesh, "
+        "line, ring, star, tree, grid, two-sites, bridge, single-link, or random:DENSITY with a "
+        "density up to 1 (default: none)",
+    )
+    parser.add_argument(
+        "--topology-file",
+        dest="topology_files",
+        action="append",
+        default=[],
+        metavar="FILE",
+        help="read a topology from this file; can be repeated",
+    )
+    parser.add_argument(
+        "--latency",
+        metavar="TIME,…",
+        help="one-way latencies to add to every link of a topology, such as 0,50ms (default: 0)",
+    )
+    parser.add_argument(
+        "--settle",
+        metavar="TIME",
+        help="how long a network has to recover after the cut to a topology "
+        f"(default: {DEFAULT_SETTLE})",
+    )
+    parser.add_argument(
+        "--duration",
+        metavar="TIME",
+        help="how long to measure delivery on a topology, and then control traffic "
+        f"(default: {DEFAULT_DURATION})",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.compare.results import by_setting
-    from podwire.emulator.compare.text import LEGEND, merge, table_lines, to_csv
+    from podwire.emulator.compare.topology.csv_file import is_topology_csv
 
-    known = {} if args.csv is None else _read(args.csv)
-    jobs = _jobs(args)
-    if not jobs and (args.charts is None or not known):
-        raise UsageError(
-            "--runs 0 only draws charts: it needs --charts, and a --csv file with results"
-        )
-    runs, failures = _run_jobs(jobs)
+    if args.runs < 0:
+        raise UsageError(f"--runs must not be negative, got {args.runs}")
+    earlier = _read(args.csv)
+    if _has_topology(args) or (args.runs == 0 and is_topology_csv(earlier or "")):
+        failures = _compare_topologies(args, earlier)
+    else:
+        failures = _compare_scenario(args, earlier)
+    for failure in failures:
+        print(f"podwire: {failure.job} failed: {failure.reason}", file=sys.stderr)
+    return 1 if failures else 0
+
+
+def _has_topology(args: argparse.Namespace) -> bool:
+    return args.topology is not None or bool(args.topology_files)
+
+
+# The failure scenario
+
+
+def _compare_scenario(args: argparse.Namespace, earlier: str | None) -> list[Failure]:
+    from podwire.emulator.compare.results import by_setting
+    from podwire.emulator.compare.runs import run_all
+    from podwire.emulator.compare.text import LEGEND, from_csv, merge, table_lines, to_csv
+
+    _reject_topology_options(args)
+    known = {} if earlier is None else _parse_csv(args.csv, earlier, from_csv)
+    jobs = _scenario_jobs(args)
+    _check_has_work(args, jobs, has_earlier=bool(known))
+    runs, failures = _collect(jobs, run_all(jobs))
     table = by_setting(runs)
     for setting, rows in table.items():
         print("\n" + "\n".join(table_lines(setting, rows, _networks(table))))
@@ -110,20 +202,34 @@ def run(args: argparse.Namespace) -> int:
 
         for name, text in charts(table, _networks(table)).items():
             _write(args.charts / name, text)
-    for failure in failures:
-        print(f"podwire: {failure.job} failed: {failure.reason}", file=sys.stderr)
-    return 1 if failures else 0
+    return failures
 
 
-def _jobs(args: argparse.Namespace) -> list[Job]:
-    """All runs that the options ask for; raises UsageError."""
+def _reject_topology_options(args: argparse.Namespace) -> None:
+    given = {
+        "--latency": args.latency is not None,
+        "--settle": args.settle is not None,
+        "--duration": args.duration is not None,
+        "--output json": args.output == "json",
+    }
+    for option, is_given in given.items():
+        if is_given:
+            raise UsageError(
+                f"{option} needs --topology or --topology-file; --topology mesh cuts no link"
+            )
+
+
+def _scenario_jobs(args: argparse.Namespace) -> list[Job]:
+    """Return all runs that the options ask for; raises UsageError."""
+    from podwire.emulator.compare import options
     from podwire.emulator.compare.results import Setting
     from podwire.emulator.compare.runs import MAX_PROCESSES, PROCESSES, VIRTUAL_TIME, Job
     from podwire.emulator.compare.variants import find
 
-    sizes = _numbers("--nodes", args.nodes, MIN_NODES, MAX_NODES)
-    losses = _numbers("--loss", args.loss, 0, MAX_LOSS_PERCENT)
-    fabrics = _numbers("--racks", args.racks, 0, MAX_RACKS)
+    nodes = DEFAULT_NODES if args.nodes is None else args.nodes
+    sizes = options.parse_numbers("--nodes", nodes, MIN_NODES, MAX_NODES)
+    losses = options.parse_numbers("--loss", args.loss, 0, MAX_LOSS_PERCENT)
+    fabrics = options.parse_numbers("--racks", args.racks, 0, MAX_RACKS)
     if any(fabrics) and max(sizes) > MAX_PROCESSES:
         raise UsageError(f"--nodes: at most {MAX_PROCESSES} nodes can be compared on racks")
     if max(fabrics) > min(sizes):
@@ -131,84 +237,155 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
             f"--racks: {min(sizes)} nodes would leave some of {max(fabrics)} racks empty; "
             "use fewer racks or more nodes"
         )
-    clocks = {"virtual": VIRTUAL_TIME, "processes": PROCESSES}
-    chosen = [*dict.fromkeys(args.clocks.split(","))]
-    if not {*chosen} <= {*clocks}:
-        raise UsageError(f"--with must be virtual, processes or both, got {args.clocks!r}")
-    if "processes" in chosen and max(sizes) > MAX_PROCESSES:
+    clocks = options.parse_clocks(args.clocks)
+    if PROCESSES in clocks and max(sizes) > MAX_PROCESSES:
         raise UsageError(f"--nodes: more than {MAX_PROCESSES} nodes can run only in virtual time")
-    if args.runs < 0:
-        raise UsageError(f"--runs must not be negative, got {args.runs}")
-    networks = [*dict.fromkeys(filter(None, args.networks.split(",")))]
-    for name in networks:
-        variant = find(name)
-        largest, reason = variant.largest
-        if "virtual" in chosen and max(sizes) > largest:
+    for name in filter(None, args.networks.split(",")):
+        largest, reason = find(name).largest
+        if VIRTUAL_TIME in clocks and max(sizes) > largest:
             raise UsageError(
                 f"--nodes: {name} is limited to {largest} nodes in virtual time: {reason}"
             )
-        variant.network.check_capacity(max(sizes))
-        variant.network_on(max(fabrics))
-    return [
-        Job(name, Setting(clocks[clock], size, loss, racks), args.seed + number)
-        for clock in chosen
+    networks = options.configured_networks(
+        args.networks, args.fixed, args.swept, nodes=max(sizes), racks=max(fabrics)
+    )
+    for name, fields in networks:
+        for path, _ in fields:
+            if path in find(name).settings:
+                raise UsageError(
+                    f"the failure scenario depends on its own value of {path} for {name}; this "
+                    "field can be changed only with --topology"
+                )
+    settings = [
+        Setting(clock, size, loss, racks)
+        for clock in clocks
         for size in sizes
         for racks in fabrics
         for loss in losses
-        for name in networks
+    ]
+    options.check_run_count(len(settings) * len(networks) * args.runs)
+    return [
+        Job(name, setting, args.seed + number, fields)
+        for setting in settings
+        for name, fields in networks
         for number in range(args.runs)
     ]
 
 
-def _run_jobs(jobs: list[Job]) -> tuple[list[Run], list[Failure]]:
-    """Run all jobs and report the progress; return the runs in the order of the jobs."""
-    from podwire.emulator.compare.runs import Failure, run_all
+def _networks(table: Table) -> list[str]:
+    """Return the networks of a table in the usual order; one with changed fields comes later."""
+    found = {network: None for rows in table.values() for row in rows.values() for network in row}
+    usual = [name for name in DEFAULT_NETWORKS.split(",") if name in found]
+    others = [name for name in found if name not in usual]
+    # By the network alone, so that the values of a sweep keep their order.
+    return [*usual, *sorted(others, key=lambda name: name.partition(" ")[0])]
+
+
+# Topologies
+
+
+def _compare_topologies(args: argparse.Namespace, earlier: str | None) -> list[Failure]:
+    from podwire.emulator.compare.topology.core.results import merge, summarize
+    from podwire.emulator.compare.topology.csv_file import from_csv, to_csv
+    from podwire.emulator.compare.topology.runs import run_all
+    from podwire.emulator.compare.topology.text import LEGEND, table_lines, to_json
+
+    known = _parse_csv(args.csv, earlier, from_csv) if earlier else []
+    jobs = _topology_jobs(args)
+    _check_has_work(args, jobs, has_earlier=bool(known))
+    results, failures = _collect(jobs, run_all(jobs))
+    shown = results if jobs else known
+    if args.output == "json":
+        print(to_json(shown, failures))
+    elif shown:
+        print("\n" + "\n".join(table_lines(summarize(shown))) + "\n\n" + LEGEND, end="")
+    results = merge(known, results)
+    if args.csv is not None:
+        _write(args.csv, to_csv(results))
+    if args.charts is not None:
+        from podwire.emulator.compare.topology.charts import charts
+
+        for name, text in charts(summarize(results)).items():
+            _write(args.charts / name, text)
+    return failures
+
+
+def _topology_jobs(args: argparse.Namespace) -> list[TopologyJob]:
+    """Return all runs that the options ask for; raises UsageError."""
+    from podwire.emulator.compare import options
+    from podwire.emulator.compare.topology import plan
+    from podwire.emulator.compare.topology.core import graph
+
+    if options.parse_numbers("--racks", args.racks, 0, MAX_RACKS) != [0]:
+        raise UsageError("--racks cannot be combined with a topology, which has no routers")
+    topologies = plan.file_topologies(args.topology_files)
+    if args.topology is not None:
+        nodes = DEFAULT_TOPOLOGY_NODES if args.nodes is None else args.nodes
+        sizes = options.parse_numbers("--nodes", nodes, graph.MIN_NODES, graph.MAX_NODES)
+        topologies = [*plan.named_topologies(args.topology, sizes), *topologies]
+    elif args.nodes is not None:
+        raise UsageError("--nodes needs --topology: a topology file has its own number of nodes")
+    largest = max((each.nodes for each in topologies), default=graph.MIN_NODES)
+    settle = DEFAULT_SETTLE if args.settle is None else args.settle
+    duration = DEFAULT_DURATION if args.duration is None else args.duration
+    return plan.plan_jobs(
+        clocks=options.parse_clocks(args.clocks),
+        topologies=topologies,
+        losses=options.parse_numbers("--loss", args.loss, 0, MAX_LOSS_PERCENT),
+        latencies_ms=plan.parse_latencies("0" if args.latency is None else args.latency),
+        networks=options.configured_networks(args.networks, args.fixed, args.swept, nodes=largest),
+        settle_s=plan.parse_phase("--settle", settle),
+        duration_s=plan.parse_phase("--duration", duration),
+        seeds=range(args.seed, args.seed + args.runs),
+    )
+
+
+# Progress and files
+
+
+def _check_has_work(args: argparse.Namespace, jobs: Sequence[object], *, has_earlier: bool) -> None:
+    if not jobs and (args.charts is None or not has_earlier):
+        raise UsageError(
+            "--runs 0 only draws charts: it needs --charts, and a --csv file with results"
+        )
+
+
+def _collect(
+    jobs: Sequence[object], finishing: Iterable[tuple[int, T | Failure]]
+) -> tuple[list[T], list[Failure]]:
+    """Report the progress of all jobs; return their results in the order of the jobs."""
+    from podwire.emulator.compare.runs import Failure
 
     began = time.monotonic()
     results = {}
-    for job, result in run_all(jobs):
-        results[job] = result
+    for position, result in finishing:
+        results[position] = result
         failed = " failed" if isinstance(result, Failure) else ""
         progress = f"{len(results)}/{len(jobs)}  {time.monotonic() - began:.0f} s"
-        print(f"{progress}  {job}{failed}", file=sys.stderr, flush=True)
-    ordered = [results[job] for job in jobs]
+        print(f"{progress}  {jobs[position]}{failed}", file=sys.stderr, flush=True)
+    ordered = [results[position] for position in range(len(jobs))]
     failures = [result for result in ordered if isinstance(result, Failure)]
     return [result for result in ordered if not isinstance(result, Failure)], failures
 
 
-def _networks(table: Table) -> list[str]:
-    """The networks that a table has, in the usual order."""
-    found = {network for rows in table.values() for row in rows.values() for network in row}
-    usual = [name for name in DEFAULT_NETWORKS.split(",") if name in found]
-    return [*usual, *sorted(found - {*usual})]
-
-
-def _read(path: Path) -> Table:
-    """The figures in a file; none if it does not exist."""
-    from podwire.emulator.compare.text import from_csv
-
+def _read(path: Path | None) -> str | None:
+    """Return the text of the ``--csv`` file, if there is one."""
     try:
-        if path.is_fifo() or path.is_char_device():  # only to be written to
-            return {}
-        return from_csv(path.read_text())
+        # A pipe or a terminal is only written to.
+        if path is None or path.is_fifo() or path.is_char_device():
+            return None
+        return path.read_text()
     except FileNotFoundError:
-        return {}
-    except (OSError, ValueError, UsageError) as error:
+        return None
+    except (OSError, ValueError) as error:
         raise UsageError(f"--csv: {path}: {error}") from None
 
 
-def _numbers(option: str, text: str, lowest: int, highest: int) -> list[int]:
-    """Parse "5,50"; raises UsageError."""
+def _parse_csv(path: Path, text: str, parse: Callable[[str], T]) -> T:
     try:
-        numbers = [int(word) for word in text.split(",")]
-    except ValueError:
-        numbers = []
-    if not numbers or not all(lowest <= number <= highest for number in numbers):
-        raise UsageError(
-            f"{option} must be a comma-separated list of integers from {lowest} to {highest}, got "
-            f"{text!r}"
-        )
-    return [*dict.fromkeys(numbers)]
+        return parse(text)
+    except (ValueError, UsageError) as error:
+        raise UsageError(f"--csv: {path}: {error}") from None
 
 
 def _write(path: Path, text: str) -> None:

@@ -4,22 +4,20 @@ from __future__ import annotations
 
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
-from xml.sax.saxutils import escape
 
+from podwire.emulator.compare import svg
+from podwire.emulator.compare.svg import WIDTH
 from podwire.emulator.compare.text import format_number
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-WIDTH: Final = 760
 LEFT: Final = 250
 RIGHT: Final = 70
 TOP: Final = 64
 BAR: Final = 13
 # A millisecond is imperceptible.
 LEAST_BAR: Final = 0.001
-# A colour-blind-safe palette (Okabe and Ito).
-COLOURS: Final = ("#0072b2", "#e69f00", "#56b4e9", "#009e73", "#d55e00", "#cc79a7", "#999999")
 
 
 class Bar(NamedTuple):
@@ -61,16 +59,16 @@ def bar_chart(
     bottom = TOP + tall * len(groups)
     body = [
         f'<path d="M{scale.at(tick)} {TOP - 4}V{bottom}" stroke="#ddd"/>'
-        + _text(scale.at(tick), bottom + 16, f"{tick:g}", "middle")
+        + svg.text(scale.at(tick), bottom + 16, f"{tick:g}", "middle")
         for tick in scale.ticks()
     ]
     for place, (name, group) in enumerate(groups.items()):
         top = TOP + place * tall
-        body.append(_text(LEFT - 10, top + tall / 2 - 2, name, "end"))
+        body.append(svg.text(LEFT - 10, top + tall / 2 - 2, name, "end"))
         for row, each in enumerate(series):
             if each in group:
-                body.append(_bar(scale, top + row * BAR, group[each], _colour(series, each)))
-    return _page(title, unit, series, body, bottom + 28)
+                body.append(_bar(scale, top + row * BAR, group[each], svg.color(series, each)))
+    return svg.page(f"{title}, {unit}", series, body, bottom + 28)
 
 
 def _bar(scale: _Scale, top: float, bar: Bar, colour: str) -> str:
@@ -84,7 +82,7 @@ def _bar(scale: _Scale, top: float, bar: Bar, colour: str) -> str:
         middle = top + (BAR - 3) / 2
         parts.append(f'<path d="M{end} {middle}H{high}" stroke="{colour}"/>')
     label = f"> {bar.limit:.0f}" if never else format_number(bar.value)
-    parts.append(_text(max(end, high, LEFT + 2) + 4, top + BAR - 4, label, size=10))
+    parts.append(svg.text(max(end, high, LEFT + 2) + 4, top + BAR - 4, label, size=10))
     return "".join(parts)
 
 
@@ -103,48 +101,18 @@ def line_chart(
     high = _Scale([y for _, y in points], bottom, TOP)
     body = [
         f'<path d="M60 {high.at(tick)}H{WIDTH - RIGHT}" stroke="#ddd"/>'
-        + _text(52, high.at(tick) + 4, f"{tick:g}", "end")
+        + svg.text(52, high.at(tick) + 4, f"{tick:g}", "end")
         for tick in high.ticks()
     ]
-    body += [_text(wide.at(x), bottom + 16, f"{x:g}", "middle") for x in xs]
-    body.append(_text(WIDTH - RIGHT + 18, bottom + 16, across))
+    body += [svg.text(wide.at(x), bottom + 16, f"{x:g}", "middle") for x in xs]
+    body.append(svg.text(WIDTH - RIGHT + 18, bottom + 16, across))
     for each in series:
         places = [
             (wide.at(x), high.at(y)) for x, y in lines.get(each, ()) if math.isfinite(y) and y > 0
         ]
         if places:
-            colour = _colour(series, each)
+            colour = svg.color(series, each)
             way = "L".join(f"{x} {y}" for x, y in places)
             body.append(f'<path d="M{way}" fill="none" stroke="{colour}" stroke-width="2"/>')
             body += [f'<circle cx="{x}" cy="{y}" r="3" fill="{colour}"/>' for x, y in places]
-    return _page(title, unit, series, body, bottom + 28)
-
-
-def _page(title: str, unit: str, series: Sequence[str], body: Sequence[str], height: float) -> str:
-    legend, x = [], 20
-    for each in series:
-        colour = _colour(series, each)
-        legend.append(f'<rect x="{x}" y="36" width="10" height="10" fill="{colour}"/>')
-        legend.append(_text(x + 15, 45, each))
-        x += 30 + 7 * len(each)
-    return "\n".join(
-        [
-            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height:g}" '
-            f'width="{WIDTH}" height="{height:g}" font-family="sans-serif" font-size="12">',
-            f'<rect width="{WIDTH}" height="{height:g}" fill="#fff"/>',
-            _text(20, 22, f"{title}, {unit}", size=15),
-            *legend,
-            *body,
-            "</svg>\n",
-        ]
-    )
-
-
-def _text(x: float, y: float, text: str, anchor: str = "start", size: int = 12) -> str:
-    more = "" if anchor == "start" else f' text-anchor="{anchor}"'
-    more += "" if size == 12 else f' font-size="{size}"'
-    return f'<text x="{x:g}" y="{y:g}"{more}>{escape(text)}</text>'
-
-
-def _colour(series: Sequence[str], name: str) -> str:
-    return COLOURS[series.index(name) % len(COLOURS)]
+    return svg.page(f"{title}, {unit}", series, body, bottom + 28)

@@ -25,7 +25,7 @@ from podwire.emulator.testing.commands import run_on_node
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.compare.counters import Traffic
@@ -130,6 +130,10 @@ class Cluster:
         self._partitions.append(LinkFault(machines(one), machines(other)))
         await self._injector.add(self._partitions[-1:])
 
+    async def inject(self, faults: Sequence[LinkFault]) -> None:
+        """Add link faults that last until the cluster stops, all at the same time."""
+        await self._injector.add(faults)
+
     async def heal(self) -> None:
         """End all partitions."""
         await self._injector.heal(self._partitions)
@@ -177,10 +181,18 @@ class Cluster:
 
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
         """Return whether a ping is answered in time; without an address, the node sends it."""
+        async with self._requests:
+            return await self.echo(source, ip, timeout_s)
+
+    async def echo(self, source: Pod, ip: str, timeout_s: float) -> bool:
+        """Like ``ping``, but never wait for other requests: the caller limits the rate."""
         client = self._clients[source.node]
         sender = source.ip or self.machines.machine(source.node)["ip"]
-        async with self._requests:
-            return (await client.probe(await client.probe_plan(sender, ip, 0), timeout_s))["ok"]
+        return (await client.probe(await client.probe_plan(sender, ip, 0), timeout_s))["ok"]
+
+    async def detours(self, node: str) -> Mapping[str, str]:
+        """Return a node's first hop to each node that it does not reach directly."""
+        return (await self._clients[node].inspect(brief=True))["detours"]
 
     async def has_route(self, node: str, pod: Pod) -> bool:
         """Return whether a node sends the packets for a pod towards that pod's node."""

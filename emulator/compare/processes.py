@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import random
@@ -18,7 +19,7 @@ from podwire.emulator.compare.scenario import PAUSE_S, run_scenario
 from podwire.emulator.testing.backends.processes import Processes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
     from podwire.emulator.compare.scenario import Pace, Values
     from podwire.emulator.compare.variants import Variant
@@ -41,12 +42,9 @@ def run_with_processes(
 ) -> Values:
     """Run the scenario on a temporary cluster."""
 
-    async def run(file: Path) -> Values:
+    async def run() -> Values:
         report("starting nodes")
-        backend = Processes(f"compare-{os.getpid()}", [str(file)], disposable=False)
-        async with Cluster(
-            backend, variant, real_clock(), lambda _: random.Random(seed)
-        ) as cluster:
+        async with process_cluster(variant, nodes=nodes, seed=seed, racks=racks) as cluster:
             await cluster.prepare(loss_percent)
             found = await run_scenario(cluster, pace, report)
             if pace.starve_s:
@@ -55,6 +53,19 @@ def run_with_processes(
                 found = {**found, "alarms": [alarms]}
             return found
 
+    return asyncio.run(run())
+
+
+def cluster_name() -> str:
+    """Return the name of this process's temporary cluster."""
+    return f"compare-{os.getpid()}"
+
+
+@contextlib.asynccontextmanager
+async def process_cluster(
+    variant: Variant, *, nodes: int, seed: int, racks: int = 0
+) -> AsyncIterator[Cluster]:
+    """Run a temporary cluster of processes."""
     spec = {
         "apiVersion": "podwire.dev/v1alpha1",
         "kind": "Cluster",
@@ -65,8 +76,12 @@ def run_with_processes(
     }
     with tempfile.TemporaryDirectory(prefix="podwire-compare-") as folder:
         file = Path(folder, "cluster.json")
-        file.write_text(json.dumps(spec))
-        return asyncio.run(run(file))
+        await asyncio.to_thread(file.write_text, json.dumps(spec))
+        backend = Processes(cluster_name(), [str(file)], disposable=False)
+        async with Cluster(
+            backend, variant, real_clock(), lambda _: random.Random(seed)
+        ) as cluster:
+            yield cluster
 
 
 async def _false_alarms(cluster: Cluster, seconds: float, rng: random.Random) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import logging
 import multiprocessing
 import os
@@ -10,22 +11,24 @@ import signal
 import sys
 import tempfile
 import time
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.compare.processes import run_with_processes
 from podwire.emulator.compare.results import Run, Setting
 from podwire.emulator.compare.scenario import Pace
+from podwire.emulator.compare.sweeps import label
 from podwire.emulator.compare.variants import find
 from podwire.emulator.compare.virtual import run_in_virtual_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from podwire.emulator.compare.scenario import Values
+    from podwire.emulator.compare.sweeps import Combination
 
-    Runner = Callable[["Job", Pace, Callable[[str], None]], Values]
+J = TypeVar("J")
+R = TypeVar("R")
 
 VIRTUAL_TIME: Final = "virtual time"
 PROCESSES: Final = "processes"
@@ -44,15 +47,16 @@ class Job(NamedTuple):
     network: str
     setting: Setting
     seed: int
+    fields: Combination = ()
 
     def __str__(self) -> str:
-        return f"{self.network}, {self.setting}, seed {self.seed}"
+        return f"{label(self.network, self.fields)}, {self.setting}, seed {self.seed}"
 
 
 class Failure(NamedTuple):
     """A run that did not end well."""
 
-    job: Job
+    job: str
     reason: str
 
 
@@ -79,12 +83,20 @@ def pace_of(nodes: int, repeats_s: float) -> Pace:
     )
 
 
-def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
-    """Run all jobs, and return each with its result as it comes.
+def run_all(jobs: Sequence[Job]) -> Iterator[tuple[int, Run | Failure]]:
+    """Run the scenario for all jobs, and yield each one's position and result as it finishes."""
+    return run_each(jobs, _attempt, lambda job: job.setting.clock == VIRTUAL_TIME)
 
-    Those with processes come last, one after the other, as they share the CPUs.
+
+def run_each(
+    jobs: Sequence[J], run: Callable[[J], R], is_virtual: Callable[[J], bool]
+) -> Iterator[tuple[int, R]]:
+    """Yield each job's position and result; ``run`` must be a function of a module.
+
+    Jobs in virtual time run in parallel.  Those with processes come last, one after the other, as
+    they share the CPUs.
     """
-    virtual = [job for job in jobs if job.setting.clock == VIRTUAL_TIME]
+    virtual = [(position, job) for position, job in enumerate(jobs) if is_virtual(job)]
     if len(virtual) < len(jobs):
         require_real_time()
     if virtual:
@@ -94,10 +106,15 @@ def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
             tempfile.TemporaryDirectory(prefix="podwire-compare-") as folder,
             multiprocessing.Pool(count, _prepare, (folder,), maxtasksperchild=1) as pool,
         ):
-            yield from pool.imap_unordered(_run_virtual, virtual, chunksize=1)
-    for job in jobs:
-        if job.setting.clock == PROCESSES:
-            yield job, _run(job, PROCESSES_PACE, _with_processes)
+            yield from pool.imap_unordered(functools.partial(_numbered, run), virtual, chunksize=1)
+    for position, job in enumerate(jobs):
+        if not is_virtual(job):
+            yield position, run(job)
+
+
+def _numbered(run: Callable[[J], R], numbered_job: tuple[int, J]) -> tuple[int, R]:
+    position, job = numbered_job
+    return position, run(job)
 
 
 def _prepare(folder: str) -> None:
@@ -110,39 +127,42 @@ def _prepare(folder: str) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
-def _run_virtual(job: Job) -> tuple[Job, Run | Failure]:
-    def runner(job: Job, pace: Pace, report: Callable[[str], None]) -> Values:
-        return run_in_virtual_time(
-            find(job.network),
+def _attempt(job: Job) -> Run | Failure:
+    return attempt(job, lambda report: _run(job, report))
+
+
+def _run(job: Job, report: Callable[[str], None]) -> Run:
+    variant, setting = find(job.network, job.fields), job.setting
+    if setting.clock == PROCESSES:
+        pace = PROCESSES_PACE
+        values = run_with_processes(
+            variant,
             pace,
-            nodes=job.setting.nodes,
-            loss=job.setting.loss_percent / 100,
-            racks=job.setting.racks,
+            nodes=setting.nodes,
+            loss_percent=setting.loss_percent,
+            racks=setting.racks,
             seed=job.seed,
             report=report,
         )
-
-    repeats_s = find(job.network).network.repeats_s(job.setting.nodes)
-    pace = pace_of(job.setting.nodes, repeats_s)
-    if job.setting.loss_percent:
-        # What is sent again hides what a change costs.
-        pace = dataclasses.replace(pace, watch_s=0.0)
-    return job, _run(job, pace, runner)
-
-
-def _with_processes(job: Job, pace: Pace, report: Callable[[str], None]) -> Values:
-    return run_with_processes(
-        find(job.network),
-        pace,
-        nodes=job.setting.nodes,
-        loss_percent=job.setting.loss_percent,
-        racks=job.setting.racks,
-        seed=job.seed,
-        report=report,
-    )
+    else:
+        pace = pace_of(setting.nodes, variant.network.repeats_s(setting.nodes))
+        if setting.loss_percent:
+            # Retransmissions hide the cost of a change.
+            pace = dataclasses.replace(pace, watch_s=0.0)
+        values = run_in_virtual_time(
+            variant,
+            pace,
+            nodes=setting.nodes,
+            loss=setting.loss_percent / 100,
+            racks=setting.racks,
+            seed=job.seed,
+            report=report,
+        )
+    return Run(label(job.network, job.fields), setting, values, pace.limits)
 
 
-def _run(job: Job, pace: Pace, runner: Runner) -> Run | Failure:
+def attempt(job: object, run: Callable[[Callable[[str], None]], R]) -> R | Failure:
+    """Call ``run`` with a function that reports its steps; an expected error becomes a Failure."""
     began = time.monotonic()
 
     def report(what: str) -> None:
@@ -150,7 +170,6 @@ def _run(job: Job, pace: Pace, runner: Runner) -> Run | Failure:
             print(f"  {job}: {what}", file=sys.stderr, flush=True)
 
     try:
-        values = runner(job, pace, report)
+        return run(report)
     except (PodwireError, AssertionError, TimeoutError) as error:
-        return Failure(job, str(error) or type(error).__name__)
-    return Run(job.network, job.setting, values, pace.limits)
+        return Failure(str(job), str(error) or type(error).__name__)

@@ -10,9 +10,11 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.compare.scenario import BLOCK_SIZE
+from podwire.emulator.compare.sweeps import with_fields
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import Network
+    from podwire.emulator.compare.sweeps import Combination
 
 # The prefix length of BLOCK_SIZE addresses.
 BLOCK_LENGTH: Final = 33 - BLOCK_SIZE.bit_length()
@@ -32,7 +34,9 @@ class Variant:
 
     def network_on(self, racks: int) -> Network:
         """Return the network for this many racks, or for one segment; raises UsageError."""
-        return load_spec(json.dumps({"network": self.settings}), racks=racks or None).network
+        # YAML has types that JSON lacks, such as dates.
+        text = json.dumps({"network": self.settings}, default=str)
+        return load_spec(text, racks=racks or None).network
 
     @property
     def uses_etcd(self) -> bool:
@@ -50,8 +54,11 @@ def known() -> dict[str, Variant]:
     return found
 
 
-def find(name: str) -> Variant:
-    """A variant, or any other pod network with its defaults; raises UsageError."""
+def find(name: str, fields: Combination = ()) -> Variant:
+    """Return a variant or any other pod network, with ``fields`` set but not yet validated.
+
+    Raises UsageError for an unknown name.
+    """
     found = known().get(name)
     if found is None:
         try:
@@ -60,5 +67,5 @@ def find(name: str) -> Variant:
             # Such as Calico's reflectors.
             more = ", ".join(name for name in known() if name not in networks.NAMES)
             raise UsageError(f"{error}; variants for comparison: {more}") from None
-        return Variant({"type": name})
-    return found
+        found = Variant({"type": name})
+    return Variant(with_fields(found.settings, fields), found.largest)

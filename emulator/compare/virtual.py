@@ -28,7 +28,7 @@ from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.testing.backends.machines import Machines
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Mapping
 
     from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.hosts import Component
@@ -64,7 +64,8 @@ def run_in_virtual_time(
     async def run(world: World) -> Values:
         world.trace.is_kept = False
         report("starting nodes")
-        async with _VirtualCluster(world, variant, nodes, racks) as cluster:
+        direct = nodes > MAX_EMULATED and not racks
+        async with VirtualCluster(world, variant, nodes, racks, direct=direct) as cluster:
             await cluster.prepare(loss * 100)
             return await run_scenario(cluster, pace, report)
 
@@ -78,8 +79,11 @@ def _no_kubernetes(*_: object) -> NoReturn:
 class _NetworkNodes(Machines):
     """The nodes of ``start_nodes``; the last one is not booted."""
 
-    def __init__(self, world: World, variant: Variant, count: int, racks: int) -> None:
+    def __init__(
+        self, world: World, variant: Variant, count: int, racks: int, *, direct: bool
+    ) -> None:
         self._world, self._variant, self._count, self._racks = world, variant, count, racks
+        self._direct = direct
         self._root = Path(tempfile.mkdtemp(prefix="nodes-"))
         self.by_name: dict[str, SimulatedNode] = {}
 
@@ -91,7 +95,7 @@ class _NetworkNodes(Machines):
             count=self._count,
             etcd=self._variant.uses_etcd,
             later=1,
-            direct=self._count > MAX_EMULATED and not self._racks,
+            direct=self._direct,
             racks=self._racks,
             within_s=READY_WITHIN_S,
         )
@@ -123,11 +127,14 @@ class _NetworkNodes(Machines):
         return Injector(self.initial_status, self._site.faults, failed, _no_kubernetes)
 
 
-class _VirtualCluster(Cluster):
+class VirtualCluster(Cluster):
     """Creates sandboxes instead of pods, and polls kernels directly: millions of times in a run."""
 
-    def __init__(self, world: World, variant: Variant, count: int, racks: int) -> None:
-        backend = _NetworkNodes(world, variant, count, racks)
+    def __init__(
+        self, world: World, variant: Variant, count: int, racks: int = 0, *, direct: bool = False
+    ) -> None:
+        """With ``direct``, the daemons' packets bypass the emulated kernels and their faults."""
+        backend = _NetworkNodes(world, variant, count, racks, direct=direct)
         super().__init__(backend, variant, world.clock, world.rng)
         self._by_name = backend.by_name
         self._world = world
@@ -159,6 +166,9 @@ class _VirtualCluster(Cluster):
         return route is not None and route.type is RouteType.BLACKHOLE
 
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
+        return await self.echo(source, ip, timeout_s)
+
+    async def echo(self, source: Pod, ip: str, timeout_s: float) -> bool:
         pod = self._sandboxes.get(source.ip)
         network = self._by_name[source.node].sockets if pod is None else pod.network
         try:
@@ -166,6 +176,9 @@ class _VirtualCluster(Cluster):
         except OSError:
             return False
         return response is not None and response.ok
+
+    async def detours(self, node: str) -> Mapping[str, str]:
+        return self._by_name[node].network.detours()
 
     async def has_route(self, node: str, pod: Pod) -> bool:
         one = self._by_name[node]

@@ -1,0 +1,91 @@
+"""Writes and reads the results on topologies as CSV, with one row for each run."""
+
+from __future__ import annotations
+
+import csv
+import io
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.compare.sweeps import PATH
+from podwire.emulator.compare.topology.core.results import FIELD_PREFIX, METRICS, Condition, Result
+from podwire.emulator.compare.topology.text import format_parameter
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+# A column for each field of ``network`` follows these.
+COLUMNS: Final = (*Condition._fields[:-1], "seed", "links", *METRICS)
+# A spreadsheet evaluates a cell that begins with one of these, unless an apostrophe precedes it.
+_ESCAPED_STARTS: Final = ("=", "+", "-", "@", "'")
+
+
+def is_topology_csv(text: str) -> bool:
+    """Return whether a file begins like those of ``to_csv``."""
+    return text.startswith(",".join(COLUMNS))
+
+
+def to_csv(results: Sequence[Result]) -> str:
+    """Return the file; a cell is empty for a default, a missed recovery, or no such metric."""
+    paths = sorted({path for each in results for path, _ in each.condition.fields})
+    out = io.StringIO()
+    columns = [*COLUMNS, *(FIELD_PREFIX + path for path in paths)]
+    writer = csv.DictWriter(out, columns, lineterminator="\n")
+    writer.writeheader()
+    for result in results:
+        row = {name: _cell(value) for name, value in result.condition.parameters().items()}
+        row |= {"seed": str(result.seed), "links": str(result.links)}
+        row |= {name: f"{value:.6g}" for name, value in result.values.items() if value < math.inf}
+        writer.writerow(row)
+    return out.getvalue()
+
+
+def _cell(value: str | float) -> str:
+    text = format_parameter(value)
+    return f"'{text}" if text.startswith(_ESCAPED_STARTS) else text
+
+
+def from_csv(text: str) -> list[Result]:
+    """Read what ``to_csv`` wrote; raises UsageError."""
+    reader = csv.DictReader(io.StringIO(text), restval="")
+    try:
+        columns = tuple(reader.fieldnames or ())
+        fields = columns[len(COLUMNS) :]
+        if columns[: len(COLUMNS)] != COLUMNS or not all(map(_is_field, fields)):
+            raise UsageError(
+                "not a CSV file of podwire compare --topology; use another file for these results"
+            )
+        return [_result(row, fields) for row in reader]
+    except (ValueError, csv.Error) as error:
+        raise UsageError(f"line {reader.line_num} is not a valid result: {error}") from None
+
+
+def _is_field(column: str) -> bool:
+    return column.startswith(FIELD_PREFIX) and PATH.fullmatch(column) is not None
+
+
+def _result(row: Mapping[str, str], field_columns: Sequence[str]) -> Result:
+    def text(column: str) -> str:
+        return row[column].removeprefix("'")
+
+    def number(column: str) -> float:
+        value = float(row[column])
+        if not 0 <= value < math.inf:
+            raise ValueError(f"{column} is {row[column]!r}")
+        return value
+
+    fields = [(name.removeprefix(FIELD_PREFIX), text(name)) for name in field_columns if row[name]]
+    condition = Condition(
+        topology=text("topology"),
+        nodes=int(row["nodes"]),
+        loss_percent=int(row["loss_percent"]),
+        latency_ms=number("latency_ms"),
+        measured_with=text("measured_with"),
+        settle_s=number("settle_s"),
+        duration_s=number("duration_s"),
+        network=text("network"),
+        fields=tuple(sorted(fields)),
+    )
+    values = {"recovery_s": math.inf} | {name: number(name) for name in METRICS if row[name]}
+    return Result(condition, int(row["seed"]), int(row["links"]), values)

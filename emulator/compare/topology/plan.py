@@ -1,0 +1,116 @@
+"""Turns the options of a comparison on topologies into its runs."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.base.text.printable import printable
+from podwire.emulator.compare.options import check_run_count
+from podwire.emulator.compare.topology.core.file_format import parse_latency, parse_topology
+from podwire.emulator.compare.topology.core.results import Condition
+from podwire.emulator.compare.topology.core.shapes import build
+from podwire.emulator.compare.topology.runs import Job
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.compare.sweeps import Combination
+    from podwire.emulator.compare.topology.core.graph import Graph
+
+# A phase shorter than a second has too few packets; one hour takes minutes in virtual time.
+MIN_PHASE_S: Final = 1.0
+MAX_PHASE_S: Final = 3600.0
+
+
+class Topology(NamedTuple):
+    """A topology of one size; only that of a file has a ``fixed`` graph."""
+
+    name: str
+    nodes: int
+    fixed: Graph | None = None
+
+    def graph(self, seed: int) -> Graph:
+        """Return the graph for a seed, which is the same for all networks; raises UsageError."""
+        return self.fixed or build(self.name, self.nodes, seeded_rng(seed, "topology"))
+
+
+def named_topologies(names: str, sizes: Sequence[int]) -> list[Topology]:
+    """Parse ``--topology``; raises UsageError."""
+    found = [Topology(name, size) for name in dict.fromkeys(names.split(",")) for size in sizes]
+    try:
+        for topology in found:
+            topology.graph(seed=0)
+    except UsageError as error:
+        raise UsageError(f"--topology: {error}") from None
+    return found
+
+
+def file_topologies(paths: Sequence[str]) -> list[Topology]:
+    """Read the files of ``--topology-file``; raises UsageError."""
+    found: dict[str, Topology] = {}
+    for path in dict.fromkeys(paths):
+        graph = parse_topology(read_text_file(path), printable(path))
+        name = f"file:{printable(Path(path).name)}"
+        if name in found:
+            raise UsageError(
+                f"--topology-file: the results of two files would both be called {name}; rename one"
+            )
+        found[name] = Topology(name, graph.nodes, graph)
+    return list(found.values())
+
+
+def parse_latencies(text: str) -> list[float]:
+    """Parse ``--latency`` into milliseconds; raises UsageError."""
+    try:
+        return [*dict.fromkeys(round(1000 * parse_latency(word), 6) for word in text.split(","))]
+    except UsageError as error:
+        raise UsageError(f"--{error}") from None
+
+
+def parse_phase(option: str, text: str) -> float:
+    """Parse ``--settle`` or ``--duration`` into seconds; raises UsageError."""
+    seconds = parse_duration_s(text)
+    if seconds is None or not MIN_PHASE_S <= seconds <= MAX_PHASE_S:
+        raise UsageError(f"{option} must be a time from 1s to 1h, such as 30s, got {text!r}")
+    return round(seconds, 6)
+
+
+def plan_jobs(
+    *,
+    clocks: Sequence[str],
+    topologies: Sequence[Topology],
+    losses: Sequence[int],
+    latencies_ms: Sequence[float],
+    networks: Sequence[tuple[str, Combination]],
+    settle_s: float,
+    duration_s: float,
+    seeds: range,
+) -> list[Job]:
+    """Return a job for each combination and seed; raises UsageError if there are too many."""
+    count = len(clocks) * len(topologies) * len(losses) * len(latencies_ms) * len(networks)
+    check_run_count(count * (seeds.stop - seeds.start))
+    graph_of = functools.cache(lambda number, seed: topologies[number].graph(seed))
+    jobs = []
+    for clock, (number, topology), loss, latency_ms, (network, fields) in itertools.product(
+        clocks, enumerate(topologies), losses, latencies_ms, networks
+    ):
+        condition = Condition(
+            topology=topology.name,
+            nodes=topology.nodes,
+            loss_percent=loss,
+            latency_ms=latency_ms,
+            measured_with=clock,
+            settle_s=settle_s,
+            duration_s=duration_s,
+            network=network,
+            fields=fields,
+        )
+        jobs += [Job(condition, seed, graph_of(number, seed)) for seed in seeds]
+    return jobs

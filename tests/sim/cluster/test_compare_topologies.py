@@ -1,0 +1,64 @@
+"""``podwire compare --topology`` on real pod networks, in virtual time."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.emulator.compare.topology.core.file_format import parse_topology
+from podwire.emulator.compare.topology.core.results import Condition
+from podwire.emulator.compare.topology.runs import Job, run
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+LINE = "nodes 3\ncut 0 2"
+
+pytestmark = pytest.mark.slow
+
+
+def measure(network: str, topology: str, **changes: Any) -> Mapping[str, float]:
+    graph = parse_topology(topology, "test")
+    condition = Condition("test", graph.nodes, 0, 0.0, "virtual time", 8.0, 2.0, network)
+    return run(Job(condition._replace(**changes), 1, graph), lambda _: None).values
+
+
+@pytest.mark.parametrize("network", ["flannel", "calico"])
+def test_without_relays_only_neighbors_deliver(network: str) -> None:
+    values = measure(network, LINE, settle_s=2.0)
+    assert values["delivered_percent"] == pytest.approx(100 * 2 / 3)
+    assert values["recovery_s"] == math.inf
+    assert "false_failures" not in values
+
+
+@pytest.mark.parametrize(("network", "within_s"), [("gossip", 5.0), ("weave", 70.0)])
+def test_a_relay_restores_delivery(network: str, within_s: float) -> None:
+    values = measure(network, LINE, settle_s=within_s)
+    assert 0.1 < values["recovery_s"] < within_s
+    assert (values["delivered_percent"], values["stretch"]) == (100, 1)
+
+
+def test_a_node_without_links_is_no_false_failure() -> None:
+    values = measure("gossip", "nodes 3\nlink 0 1", settle_s=30.0)
+    assert (values["delivered_percent"], values["false_failures"]) == (100, 0)
+
+
+@pytest.mark.parametrize("network", ["gossip", "weave"])
+def test_a_node_behind_a_very_lossy_link_is_a_false_failure(network: str) -> None:
+    values = measure(network, "nodes 3\nlink 0 1\nlink 1 2 loss=99", settle_s=70.0)
+    assert values["false_failures"] >= 2
+
+
+def test_fields_reach_the_daemons_and_a_seed_reproduces_a_run() -> None:
+    usual = measure("gossip", "nodes 3")
+    eager = measure("gossip", "nodes 3", fields=(("profile", "fast"),))
+    assert eager["control_packets_per_s"] > 2 * usual["control_packets_per_s"]
+    assert measure("gossip", "nodes 3") == usual
+
+
+def test_latency_delays_echoes_but_does_not_lose_them() -> None:
+    values = measure("flannel", "nodes 3", latency_ms=700.0)
+    assert values["delivered_percent"] == 100
+    assert values["recovery_s"] >= 1.4
