@@ -41,6 +41,7 @@ class RoutedPods:
     """A network plugin (``PodNetwork``) for pods in ``subnets``.
 
     ``take_subnet`` is called when these are full; it adds one or raises a PodwireError.
+    ``check_subnets`` raises one if no pod may get an address now.
     """
 
     plugin_type = "gossip"
@@ -49,6 +50,7 @@ class RoutedPods:
         self._network = network
         self.subnets: tuple[Prefix, ...] = ()
         self.take_subnet: Callable[[], None] = lambda: None
+        self.check_subnets: Callable[[], None] = lambda: None
         self._kernel = kernel
         self._mtu = mtu
         self._ipam = HostLocal(root_dir / ADDRESSES, "gossip")
@@ -90,6 +92,7 @@ class RoutedPods:
         known = self._pods.get(container_id)
         if known is not None:
             return known[1]
+        self.check_subnets()
         preferred = previous_addresses(pod)
         leases = self._ipam.add(self._ranges(), container_id, IFNAME, preferred=preferred)
         ips = tuple(each.ip for each in leases)

@@ -58,7 +58,10 @@ class OwnSubnets:
         self._moves: dict[str, float] = {}
         # Why a subnet that another node has too was not left.
         self._stuck = ""
+        # The subnet that this node should have left, but is its only one.
+        self._shared: Prefix | None = None
         pods.take_subnet = self._take
+        pods.check_subnets = self._check
 
     @property
     def current(self) -> tuple[Prefix, ...]:
@@ -99,6 +102,7 @@ class OwnSubnets:
         """Use these subnets; raises UsageError if they are too many to advertise."""
         self._announce(subnets)
         self._pods.subnets = subnets
+        self._shared = None
         self._dataplane.set_subnets(subnets)
         self._file.write("".join(f"{subnet}\n" for subnet in subnets))
 
@@ -112,6 +116,15 @@ class OwnSubnets:
             )
         self._set((*self.current, subnet))
         self._log.info("this node's subnets are full: also claiming %s", subnet)
+
+    def _check(self) -> None:
+        """Raise CniError while a new pod would get an address from another node's subnet."""
+        if self._shared is not None and self._shared in self._known().taken:
+            raise CniError(
+                f"no IP addresses available: another node owns {self._shared}, and all "
+                f"{self._plan.total} subnets of {self._plan.pod_cidr} are in use; use a shorter "
+                "network.podCIDR"
+            )
 
     def give_back(self, now: float) -> None:
         """Give back subnets that have had no pods for a while, all but the first."""
@@ -133,6 +146,7 @@ class OwnSubnets:
         if not kept:
             new = self._choose(self._known())
             if new is None:
+                self._shared = subnet
                 text = f"{owner} also has {subnet}, and no other subnet is free"
                 # This is tried again with each change of any member.
                 if text != self._stuck:
@@ -146,7 +160,10 @@ class OwnSubnets:
         if new is not None:
             text += f"; this node now has {new}"
         if moved:
-            text += f"; pods that got new addresses: {len(moved)}"
+            if new is None and len({*kept, *self._known().taken}) >= self._plan.total:
+                text += f"; no subnet is free, and pods lost their addresses: {len(moved)}"
+            else:
+                text += f"; pods that got new addresses: {len(moved)}"
             self._moves[text] = now + REPORT_MOVES_S
             self._renew_pods(moved)
         self._log.warning("%s", text)
