@@ -229,7 +229,18 @@ class NodeNetwork:
         return {}
 
     def detours(self) -> Mapping[str, str]:
-        """Map each node that is not directly reachable to the node that forwards its packets."""
+        """Map each node that is not directly reachable to the first relay on the path to it.
+
+        ``podwire diagnose`` and the map follow the relays' own detours to get the whole path.
+        """
+        return {}
+
+    def link_problems(self) -> Mapping[str, str]:
+        """Map each node whose direct link does not work to the problem, for ``podwire diagnose``.
+
+        A problem is "down", "lossy", "no-tunnel" (probes pass, but tunnel packets do not) or
+        "no-forwarding" (that node does not relay).  It is enough if one end reports a link.
+        """
         return {}
 
     def watch_protocol(self, report: ProtocolReport) -> None:

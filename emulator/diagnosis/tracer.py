@@ -19,7 +19,7 @@ from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import services_named
 from podwire.emulator.diagnosis.core.policies.ineffective import policy_notes
-from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
+from podwire.emulator.diagnosis.core.routing.sandboxes import unconnected_pods
 from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects, way_of
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Container, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.diagnosis.core.attempt import Destination
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.targets import Target
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -200,7 +201,7 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
     client, target = attempt.client, attempt.destination
     if not client.ip:
         subject = Subject("Pod", client.pod, client.namespace)
-    elif target.kind == "Pod" and not attempt.exchanges:
+    elif target.kind == "Pod" and (not attempt.exchanges or _is_stale(target, evidence)):
         subject = Subject("Pod", target.name, target.namespace)
     else:
         return None
@@ -215,6 +216,12 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         f"See '{Command('kubectl describe pod', (subject.name, '-n', subject.namespace))}'.",
         subject,
     )
+
+
+def _is_stale(target: Destination, evidence: Evidence) -> bool:
+    """Return whether the probes went to an address that the target pod has lost."""
+    key = target.namespace, target.name
+    return any(key in each.pods for each in unconnected_pods(evidence))
 
 
 def _check_brackets(target: str, evidence: Evidence) -> None:

@@ -39,12 +39,16 @@ def detours(membership: Membership) -> Mapping[str, str]:
 def member_sessions(
     membership: Membership, address_of: Callable[[MemberRecord], int], now: float
 ) -> list[Session]:
-    """Return the state of each other member that has not left as a session."""
-    return [
-        _session(membership, member, address_of(member), now)
-        for member in membership.members()
-        if member.name != membership.own.name and member.state is not MemberState.LEFT
-    ]
+    """Return the member list as sessions; see ``Session.membership`` for those that are none."""
+    sessions = []
+    for member in membership.members():
+        entry = _session(membership, member, address_of(member), now)
+        if member.name == membership.own.name:
+            entry["membership"] = "self"
+        elif member.state is MemberState.LEFT:
+            entry["membership"] = "left"
+        sessions.append(entry)
+    return sessions
 
 
 def _session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:

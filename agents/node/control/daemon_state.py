@@ -74,7 +74,8 @@ def _server_sessions(services: Services) -> list[Session]:
 def sessions_of(services: Services, wants: Sequence[Wants]) -> list[Session]:
     """Return the sessions of the daemons that run, with the names of their peers."""
     stopped = {name for name, unit in services.units.items() if unit.gate.is_dead}
-    found = [each for one in wants for each in one.sessions if each["daemon"] not in stopped]
+    declared = (each for one in wants for each in one.sessions if "membership" not in each)
+    found = [each for each in declared if each["daemon"] not in stopped]
     for each in found:
         each["peer"] = each["peer"] or services.links.name_of(parse_address(each["address"]))
     return found

@@ -9,6 +9,7 @@ from podwire.agents.node.control.blocked import blocked
 from podwire.agents.node.control.deviations import deviations
 from podwire.agents.node.control.dns_state import resolvers
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
+from podwire.agents.node.control.member_list import member_list
 from podwire.agents.node.control.mismatches import mismatches
 from podwire.agents.node.control.versions import wants_of_version
 from podwire.emulator.net.addr import format_ip, ip_version
@@ -45,6 +46,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "daemons": {unit.name: unit.state for unit in services.units.values()},
         "proxy": daemon_state.proxy_state(services, brief=brief),
         "detours": {} if services.pods is None else {**services.pods.detours()},
+        "link_problems": {} if services.pods is None else {**services.pods.link_problems()},
         "daemon_faults": obstacles.daemon_faults(services),
         "links": obstacles.impaired_links(services.uplink.links),
         "misconfigurations": obstacles.misconfigurations(services),
@@ -52,6 +54,8 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "shared_settings": [each.shared for each in wants if each.shared],
         "balancer": daemon_state.balancer_settings(services),
     }
+    if members := member_list(services, wants):
+        state["member_list"] = members
     if 6 in families:
         state["versions"] = versions
     return state

@@ -132,9 +132,10 @@ class Evidence:
     @cached_property
     def pods_by_address(self) -> Mapping[str, Object]:
         """The pods that have their own network namespace and have not finished."""
+        # If a pod's status shows an address that it has lost, the current owner comes last.
         return {
             pod["status"]["podIP"]: pod
-            for pod in self.all("Pod")
+            for pod in sorted(self.all("Pod"), key=has_lost_sandbox, reverse=True)
             if pod.get("status", {}).get("podIP")
             and not pod["spec"].get("hostNetwork")
             and pod["status"].get("phase") not in ("Succeeded", "Failed")
@@ -162,6 +163,19 @@ class Evidence:
                 found |= dict.fromkeys(addresses, Owner(name, namespace))
                 assigned |= dict.fromkeys(namespace.get("assigned", ()), Owner(name, namespace))
         return found | assigned
+
+
+def has_lost_sandbox(pod: Object) -> bool:
+    """Return whether a pod waits for a new sandbox, so that the address in its status is stale."""
+    status = pod.get("status", {})
+    if not status.get("podIP") or status.get("phase") in ("Succeeded", "Failed"):
+        return False
+    for condition in status.get("conditions") or ():
+        if condition["type"] == "PodReadyToStartContainers":
+            return bool(condition["status"] == "False")
+    # Earlier eras lack the condition.
+    containers = status.get("containerStatuses") or ()
+    return bool(containers) and all("terminated" in each.get("state", {}) for each in containers)
 
 
 def _projections(origin: Evidence) -> dict[int, Evidence]:

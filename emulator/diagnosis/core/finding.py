@@ -26,11 +26,13 @@ class FindingKind(StrEnum):
     DAEMON_SLOW = "daemon-slow"  # A daemon is slow.
     DAEMON_NO_POD = "daemon-no-pod"  # A daemon's DaemonSet has no pod on a node.
     SESSION_DOWN = "session-down"  # A session with a peer or server is down.
+    CLUSTER_SPLIT = "cluster-split"  # Running nodes are not in each other's gossip member lists.
     # Links and devices
     LINK = "link"  # A link fault affects a probe or a pod.
     LINK_CUT = "link-cut"  # Machines are partitioned.
     LINK_IMPAIRED = "link-impaired"  # A link between machines is degraded.
     LINK_LOSS = "link-loss"  # The cluster file makes a link lose packets.
+    LINK_BROKEN = "link-broken"  # A routing daemon reports a link or relay that does not work.
     NIC_DOWN = "nic-down"  # A network interface is down.
     NIC_ADDRESS = "nic-address"  # A network interface has lost its address.
     NO_CARRIER = "no-carrier"  # A network interface has no carrier.
@@ -94,6 +96,7 @@ class FindingKind(StrEnum):
     NETWORK_IDLE = "network-idle"  # A manifest installs a network other than the running one.
     NO_POD_NETWORK = "no-pod-network"  # The network plugin cannot connect pods.
     NO_FREE_ADDRESS = "no-free-address"  # A node has no free pod address.
+    NO_FREE_SUBNET = "no-free-subnet"  # Two nodes share a pod subnet, because none is free.
     # Pods and workloads
     POD_STARTING = "pod-starting"  # A pod is still starting.
     POD_TERMINATING = "pod-terminating"  # A pod is terminating.

@@ -58,6 +58,8 @@ class Obstacle:
     segment: str = ""
     # Whether it is a router's firewall that drops packets of other machines.
     filters_transit: bool = False
+    # Whether the pods' packets take a detour around it.
+    is_bypassed: bool = False
     lies_between: Callable[[tuple[str, str]], bool] | None = None
     # The kernel state that it reports or explains.
     deviations: list[Mismatch] = field(default_factory=list)
@@ -86,9 +88,14 @@ class Obstacle:
         self.finding = replace(self.finding, effects=tuple(merged))
 
 
+def in_natural_order(names: Iterable[str]) -> list[str]:
+    """Sort names so that node-2 comes before node-10."""
+    return sorted(names, key=lambda name: (len(name), name))
+
+
 def listed(names: Collection[str], plural: str = "nodes") -> str:
     """Return "a, b and c", or the first of many names and their number."""
-    ordered = sorted(names, key=lambda name: (len(name), name))
+    ordered = in_natural_order(names)
     if len(ordered) > MAX_NAMES:
         return f"{ordered[0]} and {len(ordered) - 1} other {plural}"
     return phrases.listed(ordered)

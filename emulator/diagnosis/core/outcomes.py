@@ -130,7 +130,7 @@ def _with_consequences(
     def follows(each: Finding) -> bool:
         if root.is_note or root.depth >= each.depth:
             return False
-        if each.kind == FindingKind.SESSION_DOWN:
+        if each.kind in (FindingKind.SESSION_DOWN, FindingKind.LINK_BROKEN):
             return {each.node, each.peer} == ends
         is_probed = each.subject == (target.kind, target.name, target.namespace) and len(ends) == 1
         return (is_probed or each.subject == root.subject) and each.kind == FindingKind.POD_PROBE

@@ -10,9 +10,14 @@ from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
 from podwire.emulator.diagnosis.core.routing import (
     deviations,
     firewalls,
+    link_reports,
+    links,
     machines,
+    membership,
+    sandboxes,
     sessions,
     settings,
+    subnets,
 )
 
 if TYPE_CHECKING:
@@ -37,12 +42,12 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     roots = list(machines.failed_machines(evidence))
     failed = frozenset().union(*(each.nodes for each in roots))
     roots += machines.failed_interfaces(evidence)
-    roots += machines.failed_links(evidence, failed)
+    roots += links.failed_links(evidence, failed)
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
     roots += settings.disagreements(evidence)
-    roots += settings.unconnected_pods(evidence)
+    roots += sandboxes.unconnected_pods(evidence)
     roots += [*deviations.mismatches(evidence, roots)]
     fabric = None
     if evidence.topology.is_routed:
@@ -55,6 +60,9 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
         fabric.add(with_routers)
         fabric.state_consequences()
         roots += with_routers
+    roots += [*membership.splits(evidence, roots)]
+    roots += [*subnets.shared_subnets(evidence, roots)]
+    roots += [*link_reports.reported_links(evidence, roots)]
     roots += [*sessions.failed_sessions(evidence, roots)]
     return fabric, sorted(roots, key=lambda each: each.finding.depth)
 
@@ -66,7 +74,7 @@ def why_unreachable(evidence: Evidence, near: str, far: str, has_crossed: bool) 
     routes still work.  If a packet ``has_crossed``, a failed daemon counts only by its effects.
     """
     found = obstacles(evidence)
-    between = [each for each in found if each.separates(near, far)]
+    between = [each for each in found if each.separates(near, far) and not each.is_bypassed]
     of_routes = [each for each in between if Breaks.ROUTES in each.breaks]
     stores = (each for each in found if Breaks.ROUTES in each.breaks and not each.daemon)
     ranked = (

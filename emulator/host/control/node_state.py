@@ -10,6 +10,13 @@ if TYPE_CHECKING:
 
 # The reasons for drops that healthy traffic has, too: flooded frames, and late segments.
 ROUTINE_DROPS: Final = frozenset(("not_for_us", "no_socket", "unknown_protocol"))
+# The values of ``NodeState.link_problems``, each with a predicate for "the link".
+LINK_PROBLEMS: Final = {
+    "down": "does not pass the nodes' probes",
+    "lossy": "loses many packets",
+    "no-tunnel": "passes probes but no tunnel packets",
+    "no-forwarding": "leads to a node that does not forward packets",
+}
 
 
 class Device(TypedDict):
@@ -170,6 +177,22 @@ class Session(TypedDict):
     # Only of BGP: this end's AS number, and whether it reflects routes to the peer.
     local_as: NotRequired[int]
     is_reflector: NotRequired[bool]
+    # Only in ``Wants``, for an entry of a member list that is not a session: "self" for the node's
+    # own, and "left" for a member that has left.  They become ``NodeState.member_list``.
+    membership: NotRequired[str]
+
+
+class MemberList(TypedDict):
+    """The machines that a daemon with a list of all members does not consider members."""
+
+    daemon: str
+    # The address at which other nodes can join this one.
+    address: str
+    # False if the daemon does not run, or has left the cluster itself.
+    is_active: bool
+    # The machines that it lists as left, and those that it does not list, such as servers.
+    left: list[str]
+    unknown: list[str]
 
 
 class DroppedFlow(TypedDict):
@@ -391,8 +414,11 @@ class NodeState(VersionState):
     # The state of each unit, as ``systemctl`` shows it.
     daemons: dict[str, str]
     proxy: ProxyState
-    # For each node that is not directly reachable, the node that forwards its packets.
+    # For each node that is not directly reachable, the first relay on the path to it.
     detours: dict[str, str]
+    # The links that this node's daemon reports as broken, by peer; see ``LINK_PROBLEMS``.
+    link_problems: NotRequired[dict[str, str]]
+    member_list: NotRequired[MemberList]
     daemon_faults: list[DaemonFault]
     links: list[ImpairedLink]
     misconfigurations: list[Misconfigured]

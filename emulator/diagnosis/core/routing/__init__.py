@@ -1,5 +1,6 @@
 """Explains why nodes do not reach each other: machines, links, firewalls, daemons, sessions.
 
-``machines``, ``firewalls`` and ``settings`` yield obstacles.  The ``deviations`` of
-kernels and the ``sessions`` that are down become effects of those, or else obstacles themselves.
+``machines``, ``links``, ``firewalls``, ``settings``, ``sandboxes``, ``membership`` and ``subnets``
+yield obstacles.  The ``deviations`` of kernels, the daemons' ``link_reports`` and the ``sessions``
+that are down become effects of those, or else obstacles themselves.  ``detours`` follows relays.
 """

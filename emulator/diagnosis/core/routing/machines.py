@@ -1,8 +1,7 @@
-"""Finds machines, interfaces, links and daemons that are down or slow."""
+"""Finds machines, interfaces and daemons that are down or slow."""
 
 from __future__ import annotations
 
-from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
@@ -14,18 +13,14 @@ from podwire.emulator.diagnosis.core.obstacle import (
     MAX_REPAIRED,
     Breaks,
     Obstacle,
-    heal_all,
     listed,
     on_node,
     reported,
-    sides,
 )
 from podwire.emulator.diagnosis.core.places import is_router
 from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.diagnosis.core.routing.deviations import key_of, sentence
 from podwire.emulator.host.control.reasons import Reason
-from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments
-from podwire.emulator.net.faults import machine as endpoint
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
@@ -116,72 +111,6 @@ def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
         kind = FindingKind.MACHINE_LOST
         finding = about_machine(kind, Depth.MACHINE, names[0], cause, remedy, so=so)
         yield Obstacle(finding, Breaks.EVERYTHING, frozenset(names))
-
-
-def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
-    """Yield the impaired links, except those to ``failed`` machines."""
-    pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
-    for name, node in evidence.nodes.items():
-        for link in () if name in failed else node["links"]:
-            found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
-            found += [(name, peer) for peer in link["peers"] if peer not in failed]
-    machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
-    machines -= {each.name for each in evidence.topology.of_kind("gateway")}
-    for (effect, is_cut), found in pairs.items():
-        for near, far in sides(found):
-            is_isolated = len(far) > 1 and machines <= near | far
-            others = "all other machines" if is_isolated else listed(far, "machines")
-            is_clear = len(near) == 1 and (is_isolated or len(far) == 1)
-            ends = "{} and {}" if is_clear else "{} on one side and {} on the other"
-            cause = f"The link between {ends.format(listed(near, 'machines'), others)} {effect}"
-            if not is_cut:
-                so = ""
-            elif relays := _relays(evidence, near, far):
-                so = f"their pods' packets go through {listed(relays, 'machines')}"
-            elif way := _one_way(evidence, near, far):
-                cause, so = f"{cause} in one direction", f"no packet passes {way}"
-            else:
-                so = "no packet passes between them"
-            kind = FindingKind.LINK_CUT if is_cut else FindingKind.LINK_IMPAIRED
-            remedy, peer = _heal(evidence, near, far), min(far) if len(far) == 1 else ""
-            finding = about_machine(kind, Depth.LINK, min(near), cause, remedy, peer, so)
-            yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
-
-
-def _faults(
-    evidence: Evidence, sources: frozenset[str], targets: frozenset[str]
-) -> Iterator[tuple[LinkFault, Impairment]]:
-    """Yield the faults that apply in one direction, with each impairment."""
-    for active, source, target in product(evidence.topology.faults, sources, targets):
-        if isinstance(fault := active.fault, LinkFault):
-            yield from (
-                (fault, e) for e in impairments([fault], endpoint(source), endpoint(target))
-            )
-
-
-def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> frozenset[str]:
-    """Return the nodes that forward between the sides; none unless every pair has a detour."""
-    found = frozenset(
-        evidence.nodes[source]["detours"].get(target, "") if source in evidence.nodes else ""
-        for source, target in (*product(near, far), *product(far, near))
-    )
-    return frozenset() if "" in found else found
-
-
-def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
-    """Return the remedy for a link, which spares other faults if only one can be responsible."""
-    faults = [each for each, _ in (*_faults(evidence, near, far), *_faults(evidence, far, near))]
-    if len({*map(id, faults)}) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
-        return heal_all()
-    ends = (",".join(each.name for each in side) for side in (faults[0].near, faults[0].far))
-    return f"Restore the link: {suggest('heal', *filter(None, ends))}"
-
-
-def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
-    """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
-    ways = (near, far), (far, near)
-    cut = [way for way in ways if any(each.loss == 100 for _, each in _faults(evidence, *way))]
-    return "from {} to {}".format(*(listed(e, "machines") for e in cut[0])) if len(cut) == 1 else ""
 
 
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:

@@ -1,34 +1,25 @@
-"""Finds settings of the pod network that cannot work, and pods that it gives no address."""
+"""Finds settings of the pod network that cannot work."""
 
 from __future__ import annotations
 
-import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.agents.pod_network.installations import without_effect
-from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
     Finding,
     FindingKind,
     Subject,
     about_machine,
-    causing,
 )
-from podwire.emulator.diagnosis.core.objects import last_warning
 from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, pod_ips
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Misconfigured
-
-# What the IPAM plugins say when their range is full.
-_EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assigned 0 out of")
 
 
 def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
@@ -38,13 +29,13 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
             if each["needs_failed_session"] and all(s["up"] for s in node["sessions"]):
                 continue
             if each["kind"] == FindingKind.NO_POD_NETWORK:
-                continue  # It counts only while pods are waiting; see ``unconnected_pods``.
+                continue  # It counts only while pods are waiting; see ``sandboxes.py``.
             is_local = each["is_local"]
             finding = Finding(
                 FindingKind.of(each["kind"]),
                 Depth.CONFIGURATION,
                 each["cause"],
-                _remedy(each),
+                remedy_for(each),
                 Subject("Machine", name) if is_local else Subject("Network", evidence.network),
                 node=name if is_local else "",
             )
@@ -52,7 +43,8 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
             yield Obstacle(finding, breaks, frozenset([name]), frozenset(each["peers"]))
 
 
-def _remedy(setting: Misconfigured) -> str:
+def remedy_for(setting: Misconfigured) -> str:
+    """Return the remedy of a reported setting, with its commands."""
     # Nodes of earlier releases report no commands.
     commands = setting.get("command"), setting.get("restart")
     return with_commands(setting["remedy"], [*filter(None, commands)])
@@ -88,33 +80,3 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
         kind, remedy = FindingKind.of(each.kind), with_commands(each.remedy, each.commands)
         about = Subject(*each.subject or ("Network", evidence.network))
         yield Finding(kind, Depth.CONFIGURATION, each.cause, remedy, about, is_note=True)
-
-
-def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
-    """Yield the nodes on which the network plugin fails to connect new pods."""
-    waiting: dict[tuple[str, bool], dict[tuple[str, str], str]] = {}
-    for pod in (each for each in evidence.all("Pod") if not pod_ips(each)):
-        message = " ".join(last_warning(pod, evidence, "FailedCreatePodSandBox").split())
-        if message and not is_deleting(pod):
-            group = pod["spec"].get("nodeName", ""), bool(_EXHAUSTED.search(message))
-            waiting.setdefault(group, {})[namespace_of(pod), name_of(pod)] = message
-    for (node, is_full), pods in waiting.items():
-        (namespace, first), message = min(pods.items())
-        names = listed([name for _, name in pods], "pods")
-        stuck = f"{names} stay{'' if len(pods) > 1 else 's'} in ContainerCreating"
-        kind, depth = FindingKind.NO_POD_NETWORK, Depth.WORKLOAD
-        cause, so = f"{node}'s network plugin fails", f"{stuck}: {message.rpartition('(add): ')[2]}"
-        describe = Command("kubectl describe pod", ("-n", namespace, first))
-        remedy = f"Read the plugin's error: {describe}"
-        if is_full:
-            kind, depth = FindingKind.NO_FREE_ADDRESS, Depth.CONFIGURATION
-            subnets = evidence.nodes[node]["subnets"] if node in evidence.nodes else []
-            pool = f"subnet {subnets[0]}" if len(subnets) == 1 else "address pool"
-            cause, so = f"{node}'s {pool} has no free address.", stuck
-            remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
-        reported = evidence.nodes[node]["misconfigurations"] if node in evidence.nodes else []
-        for each in (each for each in reported if each["kind"] == FindingKind.NO_POD_NETWORK):
-            depth, cause, remedy, so = Depth.CONFIGURATION, each["cause"], _remedy(each), stuck
-        about = Subject("Machine", node)
-        finding = causing(Finding(kind, depth, cause, remedy, about, node=node), so)
-        yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(pods))

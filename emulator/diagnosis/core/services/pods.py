@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.text.phrases import quoted
+from podwire.emulator.diagnosis.core.evidence import has_lost_sandbox
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     condition,
@@ -55,6 +56,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
     kind, text, remedy = (
         _node_problem(pod, node, evidence)
         or _lifecycle_problem(pod)
+        or _lost_sandbox(pod, node, evidence)
         or _container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
         or _gate_problem(pod)
@@ -235,16 +237,27 @@ def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | Non
     if any("waiting" not in each.get("state", {}) for each in container_statuses(pod)):
         return None
     message = last_warning(pod, evidence, "FailedCreatePodSandBox", "FailedMount")
-    describe = kubectl("describe", pod, "pod")
     if "sandbox" in message:
-        why = message.rpartition("failed (add): ")[2].rpartition("container init: ")[2]
-        text = f"cannot get a network sandbox on {node}: {quoted(why)}"
-        remedy = f"Correct the error, which is shown in full by: {describe}"
-        return FindingKind.POD_SANDBOX, text, remedy
+        return _sandbox_failure(pod, node, message)
     if message:
+        describe = kubectl("describe", pod, "pod")
         text = f"cannot mount a volume: {quoted(message)}"
         return FindingKind.POD_VOLUME, text, f"Create what the volume refers to; see: {describe}"
     return None
+
+
+def _lost_sandbox(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
+    """Explain containers that the kubelet has killed for a new sandbox, which it cannot create."""
+    if has_lost_sandbox(pod) and (message := last_warning(pod, evidence, "FailedCreatePodSandBox")):
+        return _sandbox_failure(pod, node, message)
+    return None
+
+
+def _sandbox_failure(pod: Object, node: str, message: str) -> _Problem:
+    why = message.rpartition("failed (add): ")[2].rpartition("container init: ")[2]
+    text = f"cannot get a network sandbox on {node}: {quoted(why)}"
+    remedy = f"Correct the error, which is shown in full by: {kubectl('describe', pod, 'pod')}"
+    return FindingKind.POD_SANDBOX, text, remedy
 
 
 def _gate_problem(pod: Object) -> _Problem | None:

@@ -1,0 +1,66 @@
+"""Joins the first hops that nodes report into whole paths, and describes their relays."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.text import phrases
+from podwire.emulator.diagnosis.core.obstacle import listed
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+
+# A sentence names this many relays of one path.
+MAX_RELAYS_NAMED: Final = 6
+
+
+def relays_between(evidence: Evidence, source: str, target: str) -> list[str]:
+    """Return the nodes that relay from ``source`` to ``target``, in order.
+
+    The list is empty without a detour, and while the first hops form a loop.  It ends early at a
+    relay whose state was not read.
+    """
+    relays: dict[str, None] = {}
+    node = evidence.nodes.get(source)
+    while node is not None and (hop := node["detours"].get(target)):
+        if hop == source or hop in relays:
+            return []
+        relays[hop] = None
+        node = evidence.nodes.get(hop)
+    return list(relays)
+
+
+def in_order(relays: Sequence[str]) -> str:
+    """Return "a, b and c", or the ends of a longer path with its length."""
+    if len(relays) <= MAX_RELAYS_NAMED:
+        return phrases.listed(relays)
+    return f"{len(relays)} relays ({relays[0]}, {relays[1]}, ..., {relays[-1]})"
+
+
+def paths_around(evidence: Evidence, one: str, other: str) -> list[list[str]]:
+    """Return the relays for each direction of a link that has a detour."""
+    paths = relays_between(evidence, one, other), relays_between(evidence, other, one)
+    return [each for each in paths if each]
+
+
+def through(evidence: Evidence, links: Collection[tuple[str, str]]) -> str:
+    """Return "through a and b" for the relays around links that have detours."""
+    paths = [path for link in links for path in paths_around(evidence, *link)]
+    relays = {name for path in paths for name in path}
+    if len(links) == 1 and len(relays) == len(paths[0]):
+        return f"through {in_order(paths[0])}"
+    return f"through {listed(relays, 'machines')}"
+
+
+def examples(evidence: Evidence, links: Collection[tuple[str, str]]) -> list[str]:
+    """Describe the longest detour around several links; one link's cause names its relays."""
+    if len(links) < 2:
+        return []
+    directions = [ends for link in links for ends in (link, link[::-1])]
+    source, target = max(directions, key=lambda ends: len(relays_between(evidence, *ends)))
+    relays = relays_between(evidence, source, target)
+    if len(relays) < 2:
+        return []
+    return [f"The longest detour, from {source} to {target}, goes through {in_order(relays)}."]

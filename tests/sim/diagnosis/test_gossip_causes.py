@@ -1,0 +1,214 @@
+"""A split gossip cluster and an exhausted pod range; each remedy is run as printed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import shlex
+from itertools import combinations, groupby, permutations
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from podwire.agents.gossip.daemon import STREAM_TIMEOUT_S
+from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, sh
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+    from pathlib import Path
+
+    from podwire import Cluster
+
+pytestmark = pytest.mark.slow
+
+# Virtual time in which the parts find each other, and a node releases an empty subnet.
+MERGED_S = 70
+# Four subnets with seven pod addresses each.
+SMALL_RANGE = {"type": "gossip", "podCIDR": "10.244.0.0/27", "subnetLen": 29}
+EXHAUSTED = "all 4 subnets of podCIDR 10.244.0.0/27 are in use"
+
+
+def run(directory: Path, scenario: Callable[[Cluster], Awaitable[None]], **fields: Any) -> None:
+    file = directory / "cluster.yaml"
+    file.write_text(json.dumps({"network": "gossip", "nodes": 3, **fields}))
+
+    async def main() -> None:
+        async with podwire.Cluster(file, dns=False, time="virtual") as cluster:
+            await scenario(cluster)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+def sleepers(node: int, count: int) -> list[dict[str, Any]]:
+    names = (f"p{node}-{number}" for number in range(count))
+    return [pod(name, f"node-{node}", "busybox", command=["sleep", "9999"]) for name in names]
+
+
+async def start(cluster: Cluster, pods: Sequence[dict[str, Any]]) -> None:
+    await cluster.apply(pods)
+    for each in pods:
+        await cluster.wait(f"pod/{each['metadata']['name']}")
+
+
+async def paste(cluster: Cluster, remedy: str) -> None:
+    words = shlex.split(remedy.partition(": ")[2])
+    assert words, remedy
+    for is_separator, group in groupby(words, lambda word: word == "&&"):
+        command = list(group)
+        if command[0] == "podwire":
+            await sh(cluster, command[2], shlex.join(command[4:]))
+        elif not is_separator:
+            await sh(cluster, "node-0", shlex.join(command))
+
+
+async def until_failed(cluster: Cluster, node: str, peers: Sequence[str]) -> None:
+    async with asyncio.timeout(CONVERGENCE_S):
+        for peer in peers:
+            while not await sh(cluster, node, f"serf members -status=failed -name={peer}"):
+                await asyncio.sleep(1)
+
+
+async def split(cluster: Cluster, parts: Sequence[Sequence[str]], *options: str) -> None:
+    """Partition the cluster, force the other parts to leave in each part, and heal it."""
+    async with contextlib.AsyncExitStack() as cuts:
+        for one, other in combinations(parts, 2):
+            await cuts.enter_async_context(cluster.cut(",".join(one), ",".join(other)))
+        for part, other in permutations(parts, 2):
+            await until_failed(cluster, part[0], other)
+            for name in other:
+                await sh(cluster, part[0], shlex.join(["serf", "force-leave", *options, name]))
+        # A reconnection that began earlier would merge the parts.
+        await asyncio.sleep(STREAM_TIMEOUT_S + 1)
+
+
+@pytest.mark.parametrize(
+    ("parts", "family", "described"),
+    [
+        ([["node-0", "node-1"], ["node-2"]], "ipv4", "2 parts (node-0 and node-1; node-2)"),
+        (
+            [["node-0"], ["node-1", "node-2"], ["node-3", "node-4"]],
+            "dual",
+            "3 parts (node-1 and node-2; node-3 and node-4; node-0)",
+        ),
+    ],
+)
+def test_a_split_after_force_leave(
+    tmp_path: Path, parts: list[list[str]], family: str, described: str
+) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await start(cluster, [*sleepers(0, 1), *sleepers(2, 1)])
+        await split(cluster, parts)
+        await asyncio.sleep(MERGED_S)
+        (finding,) = await cluster.diagnose()
+        assert finding.kind == "cluster-split"
+        assert finding.cause.startswith(f"The gossip cluster is split into {described}: node-0 ")
+        assert "as left, as after 'serf force-leave'" in finding.cause
+        assert (await cluster.trace("p0-0", "p2-0")).cause == finding.cause
+        await paste(cluster, finding.remedy)
+        await asyncio.sleep(5)
+        assert await cluster.diagnose() == []
+        assert (await cluster.trace("p0-0", "p2-0")).delivered
+
+    run(tmp_path, scenario, nodes=sum(map(len, parts)), ipFamily=family)
+
+
+def test_a_split_after_pruning_is_found_without_pods(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        # In its first minute, a member looks for the others more often.
+        await asyncio.sleep(MERGED_S)
+        await split(cluster, [["node-0", "node-1"], ["node-2"]], "-prune")
+        (finding,) = await cluster.diagnose()
+        assert "node-0's member list lacks node-2" in finding.cause
+        await paste(cluster, finding.remedy)
+        await asyncio.sleep(5)
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, scenario)
+
+
+def test_force_leave_on_one_side_is_reported_beside_the_partition(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        async with cluster.cut("node-2", "node-0,node-1"):
+            await until_failed(cluster, "node-0", ["node-2"])
+            await sh(cluster, "node-0", "serf force-leave node-2")
+            assert [each.kind for each in await cluster.diagnose()] == ["link-cut", "cluster-split"]
+        # node-2 still retries its failed peers.
+        await asyncio.sleep(MERGED_S)
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, scenario)
+
+
+def test_a_stopped_daemon_is_no_split(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await sh(cluster, "node-2", "systemctl stop gossip")
+        await until_failed(cluster, "node-0", ["node-2"])
+        await sh(cluster, "node-0", "serf force-leave node-2")
+        assert [each.kind for each in await cluster.diagnose()] == ["daemon-stopped"]
+
+    run(tmp_path, scenario)
+
+
+def test_growth_exhausts_the_subnets(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await sh(cluster, "node-0", "kubectl cordon node-1 node-2")
+        await sh(cluster, "node-0", "kubectl create deployment web --image=nginx --replicas=16")
+        await asyncio.sleep(10)
+        await sh(cluster, "node-0", "kubectl uncordon node-1 node-2")
+        (finding,) = await cluster.diagnose()
+        assert finding.kind == "no-free-address"
+        assert finding.problem == (
+            f"node-0 has no free pod address and cannot claim a subnet: {EXHAUSTED}"
+        )
+        await paste(cluster, finding.remedy)
+        await cluster.wait("deployment/web")
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, scenario, network=SMALL_RANGE)
+
+
+def test_a_merge_takes_the_addresses_of_running_pods(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        async with cluster.cut("node-0", "node-1,node-2"):
+            await until_failed(cluster, "node-1", ["node-0"])
+            await start(cluster, [*sleepers(0, 9), *sleepers(1, 9)])
+        await asyncio.sleep(MERGED_S)
+        (finding,) = await cluster.diagnose()
+        assert finding.cause == (
+            f"node-1 has no free pod address and cannot claim a subnet: {EXHAUSTED}, "
+            "so p1-7 and p1-8 cannot start."
+        )
+        assert any("p1-7 has lost the address 10.244.0.25" in each for each in finding.effects)
+        assert (await cluster.trace("node-2", "p1-7")).cause == finding.cause
+        assert (await cluster.trace("node-2", "p0-7")).cause == ""
+        await paste(cluster, finding.remedy)
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, scenario, network=SMALL_RANGE, ipFamily="dual")
+
+
+@pytest.mark.parametrize("family", ["ipv4", "dual"])
+def test_a_returning_node_finds_no_subnet(tmp_path: Path, family: str) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await start(cluster, sleepers(2, 1))
+        async with cluster.cut("node-2", "node-0,node-1"):
+            await until_failed(cluster, "node-0", ["node-2"])
+            # node-0 takes the last free subnet, and then that of the failed node.
+            await start(cluster, sleepers(0, 15))
+        await asyncio.sleep(MERGED_S)
+        await cluster.apply(sleepers(2, 2))
+        await asyncio.sleep(5)
+        (finding,) = await cluster.diagnose()
+        assert finding.kind == "no-free-subnet"
+        assert finding.problem.startswith(f"node-2 uses {finding.peer}'s subnet 10.244.0.")
+        assert finding.problem.endswith(f"because {EXHAUSTED}")
+        assert "p2-1" in finding.effects[0]
+        assert not any("crashing" in each for each in finding.effects)
+        await paste(cluster, finding.remedy)
+        await cluster.wait("pod/p2-1", timeout=300)
+        assert await cluster.diagnose() == []
+        assert (await cluster.trace("p0-0", "p2-1")).delivered
+
+    run(tmp_path, scenario, network=SMALL_RANGE, ipFamily=family)
