@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field, replace
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.journey import with_port
+from podwire.emulator.diagnosis.core.journey import relays_of, with_port
 from podwire.emulator.diagnosis.core.path import duration, short_path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Container, Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.exchanges import Probed
@@ -82,6 +82,17 @@ class Traced:
         return short_path(self.attempt, self.pods)
 
     @property
+    def relays(self) -> dict[str, list[str]]:
+        """The nodes that relay the "request" and the "reply" of ``path``, in order."""
+        found: dict[str, list[str]] = {"request": [], "reply": []}
+        for stages in _connections(self.path):
+            steps = [step for stage in stages for step in stage["steps"]]
+            for direction, relays in found.items():
+                own = [step for step in steps if step["direction"] == direction]
+                relays += relays_of(own, self.attempt.routers)
+        return found
+
+    @property
     def outcome(self) -> str:
         """What the client sees."""
         attempt, shown = self.attempt, self._shown
@@ -143,6 +154,7 @@ class Traced:
                 title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
                 steps = trace_text.render(each.steps, self.pods)
                 blocks.append([title, *steps.rstrip("\n").split("\n")] if each.steps else [title])
+        path = [each for one in _connections(path) for each in _with_relays(one, attempt.routers)]
         stages = path[:1] + [each for last, each in pairwise(path) if not _is_implied(last, each)]
         blocks.append([*_lines(stages, self.hidden_comments)])
         result = self.outcome + self.measurements
@@ -170,6 +182,7 @@ class Traced:
                 "cause": self._known_cause,
             },
             "path": self.path,
+            "relays": self.relays,
             "lookup": attempt.lookup and asdict(attempt.lookup),
             "exchanges": exchanges,
             "sent": attempt.sent,
@@ -179,6 +192,32 @@ class Traced:
             "cause": self.cause,
             "remedy": self.remedy,
         }
+
+
+def _connections(path: Sequence[Stage]) -> list[list[Stage]]:
+    """Split a path at each packet that a client or a proxy sends, without the lookup's steps."""
+    parts: list[list[Stage]] = []
+    for stage in path:
+        if not parts or stage["kind"] == "send":
+            parts.append([])
+        is_at_client = stage["before"] is None
+        parts[-1].append({**stage, "steps": []} if is_at_client else stage)
+    return parts
+
+
+def _with_relays(stages: Sequence[Stage], routers: Container[str]) -> Iterator[Stage]:
+    """Replace the stages in which a relay routes and encapsulates the request with one line."""
+    steps = [step for each in stages for step in each["steps"] if step["direction"] == "request"]
+    relays = relays_of(steps, routers)
+    visits = [list(own) for _, own in groupby(stages, lambda stage: stage["node"])]
+    for own, following in zip(visits, [*visits[1:], []], strict=True):
+        if own[0]["node"] not in relays or own[0]["direction"] != "request" or not following:
+            yield from own
+            continue
+        routes = [each["summary"] for each in own if each["kind"] == "route"]
+        summary = ": ".join((f"forwards it to {following[0]['node']}", *routes[:1]))
+        yield from (each for each in own if each["kind"] not in ("route", "tunnel"))
+        yield {**own[-1], "kind": "relay", "summary": summary}
 
 
 def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
@@ -192,8 +231,8 @@ def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
 
 
 def _is_implied(previous: Stage, stage: Stage) -> bool:
-    """Whether a stage is a link without delay, to which a router's line already leads."""
-    return _is_between(stage) and previous["kind"] == "router" and not stage["delay_s"]
+    """Whether a stage is a link without delay, to which the previous line already leads."""
+    return _is_between(stage) and previous["kind"] in ("router", "relay") and not stage["delay_s"]
 
 
 def _is_between(stage: Stage) -> bool:

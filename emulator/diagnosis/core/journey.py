@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Container, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Exchange
     from podwire.emulator.host.control.node_messages import Step
@@ -81,6 +82,17 @@ def _without_bystanders(steps: Sequence[Step]) -> list[Step]:
     }
     involved = {place_of(step) for step in steps if step["event"] in ("sent", "deliver")}
     return [step for step in steps if place_of(step) not in bystanders - involved]
+
+
+def relays_of(steps: Sequence[Step], routers: Container[str]) -> list[str]:
+    """Return the nodes that take one packet out of a tunnel and pass it on in another, in order."""
+    visits = [(node, list(own)) for node, own in groupby(steps, lambda step: step["node"])]
+    return [
+        node
+        for node, own in visits[1:-1]
+        if node not in routers and own[0]["outer"] and own[-1]["outer"]
+        if not any(step["event"] == "dnat" for step in own)
+    ]
 
 
 def place_of(step: Step) -> tuple[str, str]:

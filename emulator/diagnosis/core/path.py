@@ -15,6 +15,7 @@ from podwire.emulator.diagnosis.core.journey import (
     destination_of,
     journey_of,
     place_of,
+    relays_of,
     source_of,
 )
 from podwire.emulator.net.steps import RuleOwner
@@ -282,7 +283,9 @@ class _Builder:
         packet = _packet(first["header"])
         machines = " → ".join(_machines(self._pending))
         if end is not None and end["direction"] == "reply":
-            summary = f"{packet} from {first['node']}: {self._loss(end)[1]}"
+            relays = relays_of(self._pending, self._routers)
+            through = f" through {' → '.join(relays)}" if relays else ""
+            summary = f"{packet} from {first['node']}{through}: {self._loss(end)[1]}"
             self._add("reply", summary, end, dropped=True)
         else:
             way = f" ({machines})" if "→" in machines else ""
