@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core import objects
+from podwire.emulator.diagnosis.core.obstacle import in_natural_order
+from podwire.emulator.diagnosis.core.routing.detours import relays_between
 from podwire.emulator.diagnosis.core.services.gateways import world_of
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -123,8 +125,18 @@ def _machine(machine: Machine, evidence: Evidence) -> list[Json]:
         tables.append(
             _sessions((each["peer"] or each["address"], each) for each in state["sessions"])
         )
+        detours = (
+            (peer, _relays(name, peer, evidence)) for peer in in_natural_order(state["detours"])
+        )
+        tables.append(_table("Detours", ("To", "Relays"), detours))
         tables.append(_table("Daemons", ("Name", "State"), state["daemons"].items()))
     return tables
+
+
+def _relays(source: str, target: str, evidence: Evidence) -> str:
+    """Return every relay of a detour; only the first one while the path has a loop."""
+    relays = relays_between(evidence, source, target)
+    return " → ".join(relays) or evidence.nodes[source]["detours"][target]
 
 
 def _namespace(ns: NamespaceState) -> list[Json]:
@@ -255,7 +267,10 @@ def _link(one: str, other: str, evidence: Evidence) -> list[Json]:
             continue
         tunnels = (each for each in state["tunnels"] if far in each["peers"])
         notes = [f"{each['kind']} {each['device']}".strip() for each in tunnels]
-        notes += [f"through {via}" for peer, via in state["detours"].items() if peer == far]
+        if far in state["detours"]:
+            notes.append(f"through {_relays(near, far, evidence)}")
+        if problem := state.get("link_problems", {}).get(far):
+            notes.append(f"{near} reports the link as {problem}")
         notes += [f"the link {each['effect']}" for each in state["links"] if far in each["peers"]]
         facts[f"{near} to {far}"] = "; ".join(notes)
         sessions += [(f"{near} to {far}", s) for s in state["sessions"] if s["peer"] == far]

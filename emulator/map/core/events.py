@@ -11,6 +11,7 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import listed
+from podwire.emulator.diagnosis.core.routing.detours import in_order, relays_between
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.last_known import as_last_known
 from podwire.emulator.map.core.scene.inventory import is_marked_ready
@@ -128,6 +129,7 @@ def _machines(before: Evidence, after: Evidence) -> Iterator[_Change]:
                 ("devices", _devices(*roots)),
                 ("routes", _routes(*roots)),
                 ("sessions", _sessions(was, state)),
+                ("detours", _detours(name, was, after)),
                 ("daemons", _daemons(was, state)),
             ):
                 yield from (_Change(sort, name, what, here, level) for what, level in found)
@@ -186,9 +188,20 @@ def _sessions(before: NodeState, after: NodeState) -> Iterator[tuple[str, Level]
         if has_changed:
             peer = session["peer"] or session["address"]
             yield f"{session['protocol']} with {peer}: {state}", "info" if is_up else "warning"
-    for peer, via in after["detours"].items():
-        if before["detours"].get(peer) != via:
-            yield f"reaches {peer} through {via}", "warning"
+
+
+def _detours(name: str, before: NodeState, after: Evidence) -> Iterator[tuple[str, Level]]:
+    """Describe the new detours of a node; those with the same first relay share an event."""
+    peers_by_relay: dict[str, list[str]] = {}
+    for peer, relay in after.nodes[name]["detours"].items():
+        if before["detours"].get(peer) != relay:
+            peers_by_relay.setdefault(relay, []).append(peer)
+    for relay, peers in peers_by_relay.items():
+        if peers[1:]:
+            yield f"reaches {listed(peers)} with {relay} as the first relay", "warning"
+        else:
+            relays = relays_between(after, name, peers[0]) or [relay]
+            yield f"reaches {peers[0]} through {in_order(relays)}", "warning"
 
 
 def _daemons(before: NodeState, after: NodeState) -> Iterator[tuple[str, Level]]:

@@ -199,8 +199,9 @@ def _machine_state(
         down = {each["name"] for each in devices if not each["up"]}
         if all(each.name in down for each in machine.interfaces):
             return "nic-down"
+    detours = evidence.nodes[name]["detours"] if name in evidence.nodes else {}
     for near, far, _, is_cut in faults:
-        if is_cut and name in near and len(far) > 1:
+        if is_cut and name in near and len(far) > 1 and not far <= detours.keys():
             is_alone = len(near) == 1 and evidence.nodes.keys() <= near | far
             return "cut-off" if is_alone else "partitioned"
     if name not in ready:

@@ -10,6 +10,7 @@ from podwire.emulator.map.core.scene import traffic, tunnels, wire
 from podwire.emulator.map.core.scene.arrangement import HEIGHT, WIDTH, flat_layout
 from podwire.emulator.map.core.scene.cards import cards, strip
 from podwire.emulator.map.core.scene.control import control
+from podwire.emulator.map.core.scene.detours import lay_detours
 from podwire.emulator.map.core.scene.fabric import links
 from podwire.emulator.map.core.scene.fabric.arrangement import fabric_layout
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
@@ -55,14 +56,14 @@ def draw(
 
     # All lines are laid before the labels; of both, the more important ones choose first.
     faults = wire.fault_lines(places) if "wire" in view.layers else {}
-    detours = tunnels.detours(evidence, places) if "tunnels" in view.layers else []
+    detours = lay_detours(evidence, places, view.selected) if "tunnels" in view.layers else []
     arrows = traffic.lay_arrows(snapshot.flows if "traffic" in view.layers else (), places, chosen)
     endpoints = group("", traffic.endpoints(places, chosen, arrows))
     fault_labels = group("wire", wire.faults(places, faults))
     tunnel_faults = group("tunnels", tunnels.faults(evidence, places))
     lines, link_labels = links.links(snapshot, places) if "wire" in view.layers else ([], [])
     numbers = group("", marks(snapshot, places))
-    detour_labels = [places.space.pill(label, spots, "detour", 80) for _, label, spots in detours]
+    detour_labels = [each.label(places.space) for each in detours]
     sessions, session_labels = _control(evidence, places) if "control" in view.layers else ([], [])
     pipes = [*tunnels.tunnels(evidence, places)] if "tunnels" in view.layers else []
     flows, flow_labels = traffic.flows(arrows, places, chosen)
@@ -78,7 +79,7 @@ def draw(
         group("traffic", flows),
         group("", strip(places)),
         group("wire", (path(rounded(line), f"fault {e.tone}") for e, line in faults.values())),
-        group("tunnels", (*(line for line, _, _ in detours), *pipes[1:], *detour_labels)),
+        group("tunnels", (*(each.lines for each in detours), *pipes[1:], *detour_labels)),
         group("traffic", flow_labels),
         group("wire", link_labels),
         group("wire", wire.loads(snapshot, places)),

@@ -1,4 +1,4 @@
-"""Draws how pods' packets cross the network: tunnels, direct routes and detours."""
+"""Draws how pods' packets cross the network: tunnels and direct routes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from podwire.emulator.map.core.scene.arrangement import TUNNEL_SPINE
 from podwire.emulator.map.core.scene.control import sessions_of
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import arc, rounded
-from podwire.emulator.map.core.scene.shapes import arrowhead, path, rect
+from podwire.emulator.map.core.scene.shapes import path
 from podwire.emulator.map.core.scene.space import spots_on
 
 if TYPE_CHECKING:
@@ -19,9 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.map.core.scene.arrangement import Layout
-    from podwire.emulator.map.core.scene.geometry import Point
 
-MAX_DETOURS: Final = 3
 _ENTRIES: Final = {
     "route": "route",
     "shadow": "route",
@@ -142,31 +140,3 @@ def _fault(node: NodeState) -> str:
         if each["peer"] and each["kind"] in _ENTRIES:
             return f"{'wrong' if each['found'] else 'no'} {_ENTRIES[each['kind']]}"
     return ""
-
-
-def detours(evidence: Evidence, layout: Layout) -> list[tuple[Element, str, list[Point]]]:
-    """Lay the paths through relays; return each with its label and the spots for that."""
-    found: set[tuple[str, str, str]] = set()
-    for name, node in evidence.nodes.items():
-        found |= {(min(name, peer), via, max(name, peer)) for peer, via in node["detours"].items()}
-    drawn = []
-    for names in sorted(found)[:MAX_DETOURS]:
-        start, via, end = cards = [layout.card(each) for each in names]
-        if all(cards) and len(set(cards)) == len(cards):
-            legs = [leg for each in (start, end) if (leg := layout.connect(via, each))]
-            # The outline of the relay joins the two legs.
-            parts = [rect(layout.boxes[via], "relay", 9)]
-            for leg in legs:
-                parts += (
-                    path(rounded(leg), "casing"),
-                    path(rounded(leg), "leg"),
-                    arrowhead(*leg[-2:]),
-                )
-            relay = layout.boxes[via]
-            spots = [(relay.cx, relay.y - 12), (relay.cx, relay.bottom + 12)]
-            title = element("title", f"{names[0]} and {names[2]} communicate through {names[1]}")
-            if legs:
-                drawn.append(
-                    (element("g", title, *parts, class_="detour"), f"detour via {names[1]}", spots)
-                )
-    return drawn
