@@ -33,6 +33,8 @@ INTERVAL_S: Final = 0.2
 STATUS_NODES: Final = 50
 # Nodes report five times a second.
 SILENT_S: Final = 3.0
+# A topology is set up with many faults.  An event describes this many, and counts the others.
+MAX_DESCRIBED_FAULTS: Final = 3
 
 
 class ProtocolStream:
@@ -170,6 +172,8 @@ def _links_event(old: list[Fault] | None, new: list[Fault], at: float) -> Protoc
         for each in old or ()
         if each not in new
     ]
+    if len(changes) > MAX_DESCRIBED_FAULTS + 1:
+        changes[MAX_DESCRIBED_FAULTS:] = [f"and {len(changes) - MAX_DESCRIBED_FAULTS} more changes"]
     drawn = _links(new)
     links: list[dict[str, object]] = [
         {

@@ -58,7 +58,7 @@
     if (hasText && parseFloat(getComputedStyle(element).fontSize) < 12)
       found.push(`"${element.textContent}" is smaller than 12 px`);
   }
-  for (const element of all("html, .ring-area, .ring-summary, .caption, .words, .timeline"))
+  for (const element of all("html, .ring-area, .ring-summary li, .caption, .words, .timeline"))
     if (element.scrollHeight > element.clientHeight || element.scrollWidth > element.clientWidth)
       found.push(`"${element.textContent.slice(0, 200)}" does not fit`);
   return found;

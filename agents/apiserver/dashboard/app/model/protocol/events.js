@@ -76,7 +76,7 @@ export const isNotable = (event) => !event.routine && !event.isAside && Boolean(
  * @param {Event} event
  */
 export const isHeadline = (event) =>
-  isNotable(event) && !event.source && !["sent", "timer"].includes(event.kind);
+  isNotable(event) && !event.source && !["sent", "timer", "dropped"].includes(event.kind);
 
 /**
  * Returns the time at which an event is completely visible.

@@ -90,6 +90,8 @@ export class ProtocolState {
   #narrate(event) {
     if (isHeadline(event) && replaces(event, this.headline)) this.headline = event;
     if (event.kind === "route") return this.#narrateRoute(event);
+    // In a storm of updates, every node drops events several times a second.
+    if (event.kind === "dropped") this.log = this.log.filter(({ kind }) => kind !== "dropped");
     // Probes repeat, so each is listed once until something else happens.
     const remarks = this.log.slice(this.log.findLastIndex((each) => !isRemark(each)) + 1);
     if (!remarks.some(({ text }) => text === event.text))

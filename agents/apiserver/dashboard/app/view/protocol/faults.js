@@ -120,10 +120,7 @@ function thinLines(drawing, pairs) {
   const degraded = pairs.filter(({ link }) => !link.cut);
   const degradedCount = new Set(degraded.map(({ from, to }) => keyOf(from, to))).size;
   const showsIntact = intact.length < cutCount && intact.length <= MAX_THIN_LINES;
-  if (cutCount) {
-    const hint = showsIntact ? "; solid lines show the others" : "";
-    annotations.summarize("truth", `${cutCount} of ${all.length} links are cut${hint}`);
-  }
+  if (cutCount) annotations.summarize("truth", `${cutCount} of ${all.length} links cut`);
   if (degradedCount) annotations.summarize("truth", `${counted(degradedCount, "link")} degraded`);
 
   let drawn = showsIntact ? degraded : pairs;

@@ -48,6 +48,7 @@ export function legendEntries(naming, hasUpdates) {
     entry("direct route", "direct", line(LINE)),
     entry("detour", "detours", ...arrow(LINE, 11)),
     entry("really cut", "faults", line(LINE, "cut")),
+    entry("not cut", "faults", line(LINE, "intact")),
     entry("really stopped", "nodes", member({ "data-status": "down" })),
     naming && tree("li", { "data-key": "naming" }, naming),
   ];

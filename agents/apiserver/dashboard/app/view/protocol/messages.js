@@ -63,7 +63,7 @@ function flightOf(drawing, event, time, recordedUntil) {
 }
 
 /**
- * Labels the first message of each kind; of many kinds, the newest ones.
+ * Labels the first message of each kind; of many kinds, the one that began it and the newest.
  *
  * @param {Drawing} drawing
  * @param {(ReturnType<typeof flightOf> & {label?: string, tone: string})[]} messages
@@ -75,7 +75,9 @@ function labelMessages({ labels, annotations }, messages) {
     const isUnderWay = message.isLost || message.share > LABEL_AT;
     if (isUnderWay && !firstByText.has(text)) firstByText.set(text, message);
   }
-  for (const [text, message] of [...firstByText].slice(-annotations.remaining("messages"))) {
+  const kinds = [...firstByText];
+  kinds.splice(1, kinds.length - annotations.remaining("messages"));
+  for (const [text, message] of kinds) {
     const { isLost, points, curve } = message;
     annotations.label("messages", classesOf(message), () =>
       isLost ? labels.onCurve(points, text, 0.45) : labels.onCurve(curve, text, LABEL_AT),

@@ -45,16 +45,17 @@ function verdictOf({ state, observer }, name) {
  * Returns a node's tag: its texts from long to short, and the word for it in the summary.
  *
  * @param {Drawing} drawing
+ * @param {boolean} withNote Whether a recent note of the node replaces what is believed of it.
  * @returns {{name: string, tone: string, texts: string[], word: string}[]} Empty if all is normal.
  */
-function tagOf(drawing, name) {
+function tagOf(drawing, name, withNote) {
   const { state, observer, timers, time } = drawing;
   const { tone, texts } = verdictOf(drawing, name);
   const timer = timers.get(name);
   const note = state.log.findLast(
     ({ kind, node, update }) => kind === "note" && update && node === name,
   );
-  if (!observer && note?.label && time - note.at < NOTE_SHOWN_S)
+  if (withNote && !observer && note?.label && time - note.at < NOTE_SHOWN_S)
     return [{ name, tone: note.tone ?? "neutral", texts: [note.label], word: note.label }];
   if (timer && tone !== "bad") {
     const left = timeLeft(timer.until, time);
@@ -88,7 +89,11 @@ function labelOrSummarize({ observer, focus, labels, annotations }, kind, tags) 
 
 /** @param {Drawing} drawing */
 export function tagBeliefs(drawing) {
-  const tags = drawing.ring.names.flatMap((name) => tagOf(drawing, name));
+  const { ring, focus, annotations } = drawing;
+  let tags = ring.names.flatMap((name) => tagOf(drawing, name, true));
+  // Notes pass too quickly to be read in the summary.
+  if (tags.length > annotations.remaining("nodes"))
+    tags = ring.names.flatMap((name) => tagOf(drawing, name, name === subjectOf(focus)));
   labelOrSummarize(drawing, "nodes", tags);
 }
 
