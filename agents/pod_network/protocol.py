@@ -124,7 +124,8 @@ class ProtocolReport:
         source, self._source = self._source, ""
         current = dict.fromkeys(self._known, Belief()) | dict(self.beliefs(source))
         for peer, new in current.items():
-            if len(self._events) < MAX_EVENTS and peer not in self.ignored:
+            is_changed = new != self._known.get(peer)
+            if is_changed and len(self._events) < MAX_EVENTS and peer not in self.ignored:
                 self._changes(peer, self._known.pop(peer, Belief()), new, source)
                 if new.state or new.via:
                     self._known[peer] = new
