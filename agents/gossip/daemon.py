@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.membership import Membership
+    from podwire.agents.gossip.core.outbox import Datagram
     from podwire.agents.gossip.host import HostSockets
     from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -73,11 +74,13 @@ class GossipDaemon(asyncio.DatagramProtocol):
         ip: int,
         on_event: Callable[[Event], None],
         on_wake: Callable[[], None] = lambda: None,
+        send_in_tunnel: Callable[[Datagram], None] = lambda datagram: None,
         gate: Gate | None = None,
     ) -> None:
         """``ip`` is the node's emulated address; ``on_event`` gets all events of the member.
 
         ``on_wake`` is called when the member's timer has woken the process, for what can wait.
+        ``send_in_tunnel`` takes the datagrams that have a ``via``.
         """
         self._gate = gate or Gate()
         self._member = member
@@ -88,6 +91,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
         self._ip = format_ip(ip)
         self._on_event = on_event
         self._on_wake = on_wake
+        self._send_in_tunnel = send_in_tunnel
         self._loop = asyncio.get_running_loop()
         self._streams: set[asyncio.Task[None]] = set()
         self._writers: dict[asyncio.StreamWriter, None] = {}
@@ -134,13 +138,14 @@ class GossipDaemon(asyncio.DatagramProtocol):
                 self._start_stream(event)
             else:
                 self._on_event(event)
-        for data, ip, port in self._member.datagrams_to_send():
-            emulated = self._directory.emulated(ip)
-            if emulated is None:
-                if self._host.reaches(ip):
-                    self._host.send(data, ip, port)
-            else:
-                self._socket.sendto(data, (format_ip(emulated), port))
+        for datagram in self._member.datagrams_to_send():
+            emulated = self._directory.emulated(datagram.ip)
+            if datagram.via:
+                self._send_in_tunnel(datagram)
+            elif emulated is not None:
+                self._socket.sendto(datagram.data, (format_ip(emulated), datagram.port))
+            elif self._host.reaches(datagram.ip):
+                self._host.send(datagram.data, datagram.ip, datagram.port)
         at = self._member.get_timer()
         if self._timer is not None:
             if self._timer.when() == at:
@@ -157,10 +162,13 @@ class GossipDaemon(asyncio.DatagramProtocol):
         self.update()
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
-        if self._gate.holds(lambda: self.datagram_received(data, addr), is_packet=True):
+        self.receive(data, self._directory.real(parse_ip(addr[0])), addr[1])
+
+    def receive(self, data: bytes, ip: int, port: int) -> None:
+        """Handle a datagram from the member at a real address."""
+        if self._gate.holds(lambda: self.receive(data, ip, port), is_packet=True):
             return
-        ip = self._directory.real(parse_ip(addr[0]))
-        self._member.receive_datagram(data, ip, addr[1], now=self._loop.time())
+        self._member.receive_datagram(data, ip, port, now=self._loop.time())
         self.update()
 
     # -- streams -----------------------------------------------------------------------------------

@@ -29,11 +29,13 @@ class _Place(NamedTuple):
 class BroadcastQueue:
     """One message about each member at most: a newer one takes the place of an older one.
 
-    ``limit`` returns the transmit limit.  So there are never more messages than members.
+    ``limit`` returns the transmit limit.  So there are never more messages than members.  With
+    ``sheds_backlog``, a long queue transmits each message less often.
     """
 
-    def __init__(self, limit: Callable[[], int]) -> None:
+    def __init__(self, limit: Callable[[], int], *, sheds_backlog: bool = True) -> None:
         self._limit = limit
+        self._sheds_backlog = sheds_backlog
         self._updates: dict[str, tuple[_Place, bytes]] = {}
         # All places in order, and the member that each update is about.
         self._order: list[_Place] = []
@@ -75,7 +77,7 @@ class BroadcastQueue:
     def take(self, space: int, count: int = MAX_COMPOUND) -> list[bytes]:
         """Messages for ``space`` octets of a packet: those sent least often, then the largest."""
         order = self._order
-        limit = self._limit() if len(order) <= BACKLOG else BACKLOG_LIMIT
+        limit = BACKLOG_LIMIT if self._sheds_backlog and len(order) > BACKLOG else self._limit()
         chosen: list[_Place] = []
         at = 0
         while at < len(order) and len(chosen) < count:

@@ -42,7 +42,7 @@ class Refuted(NamedTuple):
 
 
 class PathChanged(NamedTuple):
-    """``helper`` reaches a member that this one does not reach itself; "": it does again."""
+    """``helper`` is now the first relay to a node; "" if packets for it take no detour."""
 
     name: str
     helper: str

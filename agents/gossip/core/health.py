@@ -9,14 +9,18 @@ WORST: Final = 7
 
 
 class Health:
-    """``score`` is 0 for the best; with each point a silent member gets one interval more."""
+    """``score`` is 0 for the best; with each point a silent member gets one interval more.
 
-    def __init__(self, score: int = 0) -> None:
-        self.score = min(WORST, score)
+    Unless ``is_enabled``, the score stays 0, as in plain SWIM.
+    """
+
+    def __init__(self, score: int = 0, *, is_enabled: bool = True) -> None:
+        self._worst = WORST if is_enabled else 0
+        self.score = min(self._worst, score)
 
     def worsen(self, points: int) -> None:
         """This member missed something that others did not."""
-        self.score = min(WORST, self.score + points)
+        self.score = min(self._worst, self.score + points)
 
     def improve(self) -> None:
         """A probe was answered."""

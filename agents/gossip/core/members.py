@@ -15,10 +15,7 @@ startup.  They have a grace period before they can be suspected.
 
 from __future__ import annotations
 
-from bisect import bisect
-from itertools import chain, islice
-from typing import TYPE_CHECKING, Final
-from zlib import crc32
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.events import MemberChanged, MemberForgotten, NameTaken, Refuted
 from podwire.agents.gossip.core.member import Member, Suspicion, emit_alive
@@ -26,9 +23,8 @@ from podwire.agents.gossip.core.messages import Alive, Dead, Suspect, emit_messa
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 
 if TYPE_CHECKING:
-    import random
     from collections import deque
-    from collections.abc import Callable, Collection, Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     from podwire.agents.gossip.core.broadcasts import BroadcastQueue
     from podwire.agents.gossip.core.events import Event
@@ -53,6 +49,17 @@ START_S: Final = 2.0
 START_EACH_S: Final = 0.3
 
 
+class Change(NamedTuple):
+    """A change of one member, and the ``message`` that spreads it, if any does.
+
+    ``has_arrived`` is True for a member that is new, or back after it was gone.
+    """
+
+    name: str
+    message: bytes = b""
+    has_arrived: bool = False
+
+
 class MemberTable:
     """All members, this one too.  Only the methods named after messages change it."""
 
@@ -60,24 +67,22 @@ class MemberTable:
         self,
         own: MemberRecord,
         settings: GossipSettings,
-        rng: random.Random,
         *,
         health: Health,
         updates: BroadcastQueue,
         events: deque[Event],
         now: float,
         expected: Collection[MemberRecord] = (),
-        can_relay: Callable[[MemberRecord], bool] = lambda record: True,
     ) -> None:
         self.own_name = own.name
-        self.can_relay = can_relay
+        # What has changed since the owner last emptied this list.
+        self.changes: list[Change] = []
         self.is_leaving = False
         # The incarnation with which this member last refuted a suspicion or its death.
         self.refuted_with = 0
         # The greatest incarnation of another member with the name of this one.
         self._claimed = 0
         self._settings = settings
-        self._rng = rng
         self._health = health
         self._updates = updates
         self._events = events
@@ -93,14 +98,6 @@ class MemberTable:
         # Members that are gone; kept separately to avoid scanning all members.
         self._gone: dict[str, Member] = {}
         self._suspicions: dict[str, Suspicion] = {}
-        # The order in which members are probed.
-        self._round: list[str] = []
-        self._next = 0
-        self._is_neighbour_next = False
-        # All names in order; empty when that has to be found out again.
-        self._in_order: list[str] = []
-        # The next gossip targets, taken from the end.
-        self._listeners: list[str] = []
         if not expected:
             self._send_alive(own)
 
@@ -166,7 +163,8 @@ class MemberTable:
     @property
     def notifies_all(self) -> bool:
         """True if this member sends its updates directly to every other member."""
-        return bool(self._planned) and len(self._members) <= MAX_DIRECT
+        is_small = len(self._members) <= MAX_DIRECT
+        return self._settings.extensions and bool(self._planned) and is_small
 
     def names(self) -> list[str]:
         """The names of all members, the dead included until they are forgotten."""
@@ -188,105 +186,12 @@ class MemberTable:
         """Members that died, not those that left."""
         return [m.record for m in self._gone.values() if m.record.state is MemberState.DEAD]
 
-    def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
-        """Random live members other than this one and ``besides``."""
-        records = (member.record for member in self._members.values())
-        alive = (record for record in records if record.state is MemberState.ALIVE)
-        return self._draw(count, alive, (self.own_name, besides))
-
-    def choose_between(self, name: str, count: int) -> list[MemberRecord]:
-        """Live members to ask for a ping of ``name``: one by chance, and before it the others.
-
-        Those are the same, in the same order, when ``name`` asks for a ping of this one.  So both
-        ends of a broken link choose the same relay, so firewalls on the path see both directions.
-        Members that pass on no packets come last.
-        """
-        ends = "/".join(sorted((self.own_name, name)))
-        records = (member.record for member in self._members.values())
-        others = [
-            record
-            for record in records
-            if record.state is MemberState.ALIVE and record.name not in (self.own_name, name)
-        ]
-        others.sort(
-            key=lambda each: (not self.can_relay(each), crc32(f"{ends}/{each.name}".encode()))
-        )
-        if len(others) <= count or count < 2:
-            return others[:count]
-        return [*others[: count - 1], self._rng.choice(others[count - 1 :])]
-
-    def choose_listeners(self, now: float) -> list[MemberRecord]:
-        """Gossip targets: includes dead members for a while, but none that left.
-
-        All get their turn in a random order.  memberlist samples independently, and so more often
-        misses a member.
-        """
-        deaf = {
-            name
-            for name, member in self._gone.items()
-            if member.record.state is MemberState.LEFT or self._is_past(member, now)
-        }
-        deaf.add(self.own_name)
-        count = min(self._settings.gossip_members, len(self._members) - len(deaf))
-        chosen: dict[str, MemberRecord] = {}
-        while len(chosen) < count:
-            if not self._listeners:
-                self._listeners = [n for n in self._members if n not in deaf and n not in chosen]
-                self._rng.shuffle(self._listeners)
-            name = self._listeners.pop()
-            if name in self._members and name not in deaf:
-                chosen[name] = self._members[name].record
-        return list(chosen.values())
-
-    def _draw(
-        self, count: int, records: Iterable[MemberRecord], but: tuple[str, ...]
-    ) -> list[MemberRecord]:
-        found = [record for record in records if record.name not in but]
-        return found if len(found) <= count else self._rng.sample(found, count)
+    def is_long_gone(self, name: str, now: float) -> bool:
+        """True for a member that has been dead or gone for too long to receive gossip."""
+        return self._is_past(self._members[name], now)
 
     def _is_past(self, member: Member, now: float) -> bool:
         return member.is_gone and now - member.since > self._settings.gossip_to_dead_s
-
-    def next_to_probe(self, now: float) -> MemberRecord | None:
-        """The neighbour, and then one of a shuffled list, which is shuffled again at its end.
-
-        memberlist has only the list.  There chance decides when a member is probed next, and some
-        wait for many intervals; each member has one neighbour, which comes every other interval.
-        """
-        self._is_neighbour_next = not self._is_neighbour_next
-        if self._is_neighbour_next:
-            return self._neighbour()
-        for _ in range(len(self._round) + 1):
-            if self._next >= len(self._round):
-                self._start_round(now)
-            if not self._round:
-                return None
-            member = self._members.get(self._round[self._next])
-            self._next += 1
-            if member is not None and not member.is_gone:
-                return member.record
-        return None
-
-    def _neighbour(self) -> MemberRecord | None:
-        """The live member whose name comes next, after the last name the first one."""
-        if not self._in_order:
-            self._in_order = sorted(self._members)
-        place = bisect(self._in_order, self.own_name)
-        for name in chain(islice(self._in_order, place, None), self._in_order):
-            if name == self.own_name:
-                break
-            member = self._members[name]
-            if not member.is_gone:
-                return member.record
-        return None
-
-    def _start_round(self, now: float) -> None:
-        for name, member in list(self._members.items()):
-            if member.is_gone and now - member.since > REMEMBER_S:
-                self.forget(name)
-        self._round = [r.name for r in self.current(now) if r.name != self.own_name]
-        self._rng.shuffle(self._round)
-        self._next = 0
 
     # -- messages ----------------------------------------------------------------------------------
 
@@ -319,9 +224,7 @@ class MemberTable:
         if member is None:
             if len(self._members) < MAX_MEMBERS:
                 self._members[name] = Member(record, now)
-                self._in_order.clear()
-                self._round.insert(self._rng.randint(self._next, len(self._round)), name)
-                self._send_alive(record)
+                self._send_alive(record, has_arrived=True)
                 self._events.append(MemberChanged(record, None))
             return
         known = member.record
@@ -356,11 +259,10 @@ class MemberTable:
         was_gone = member.is_gone
         self._drop_suspicion(member)
         self._change(member, record, now)
-        self._send_alive(
-            record, sent_to_all=by_itself and name in self._planned and self.notifies_all
-        )
-        if was_gone and name not in self._round:
-            self._round.insert(self._rng.randint(self._next, len(self._round)), name)
+        # A member with a newer record has started.
+        self._awaited.discard(name)
+        sent_to_all = by_itself and name in self._planned and self.notifies_all
+        self._send_alive(record, sent_to_all=sent_to_all, has_arrived=was_gone)
 
     def suspect(self, message: Suspect, now: float, asked: tuple[str, ...] = ()) -> None:
         """Handle a report that a member does not respond."""
@@ -377,7 +279,7 @@ class MemberTable:
             return
         record = member.record._replace(state=MemberState.SUSPECT, incarnation=message.incarnation)
         self._change(member, record, now, message.accuser)
-        self._updates.put(message.node, emit_message(message))
+        self._spread(message)
         size = self.size(now)
         expected = self._settings.expected_confirmations(size)
         until = now + self._settings.suspicion_s(size, expected, 0)
@@ -391,7 +293,7 @@ class MemberTable:
         accusers[message.accuser] = None
         wait_s = self._settings.suspicion_s(self.size(now), suspicion.expected, len(accusers) - 1)
         suspicion.until = suspicion.since + wait_s
-        self._updates.put(member.record.name, emit_message(message))
+        self._spread(message)
 
     def dead(self, message: Dead, now: float) -> None:
         """A member failed, or announces that it is leaving."""
@@ -405,7 +307,7 @@ class MemberTable:
         state = MemberState.LEFT if message.accuser == message.node else MemberState.DEAD
         record = member.record._replace(state=state, incarnation=message.incarnation)
         self._change(member, record, now, message.accuser)
-        self._updates.put(message.node, emit_message(message))
+        self._spread(message)
 
     def give_up(self, name: str) -> None:
         """Show a member that failed as one that left: it is not expected back."""
@@ -414,13 +316,20 @@ class MemberTable:
             record = member.record._replace(state=MemberState.LEFT)
             self._events.append(MemberChanged(record, member.record.state, name))
             member.record = record
+            self.changes.append(Change(name))
+
+    def forget_old(self, now: float) -> None:
+        """Drop the members that have been gone for REMEMBER_S."""
+        for name, member in list(self._gone.items()):
+            if now - member.since > REMEMBER_S:
+                self.forget(name)
 
     def forget(self, name: str) -> None:
         """Drop a member that is gone."""
         member = self._members.get(name)
         if member is not None and member.is_gone:
             del self._members[name], self._gone[name]
-            self._in_order.clear()
+            self.changes.append(Change(name))
             self._events.append(MemberForgotten(member.record))
 
     def merge(self, records: Iterable[MemberRecord], now: float) -> None:
@@ -501,5 +410,14 @@ class MemberTable:
         if before._replace(incarnation=record.incarnation) != record:
             self._events.append(MemberChanged(record, before.state, accuser))
 
-    def _send_alive(self, record: MemberRecord, *, sent_to_all: bool = False) -> None:
-        self._updates.put(record.name, emit_alive(record), sent_to_all=sent_to_all)
+    def _send_alive(
+        self, record: MemberRecord, *, sent_to_all: bool = False, has_arrived: bool = False
+    ) -> None:
+        message = emit_alive(record)
+        self._updates.put(record.name, message, sent_to_all=sent_to_all)
+        self.changes.append(Change(record.name, message, has_arrived))
+
+    def _spread(self, accusation: Suspect | Dead) -> None:
+        message = emit_message(accusation)
+        self._updates.put(accusation.node, message)
+        self.changes.append(Change(accusation.node, message))

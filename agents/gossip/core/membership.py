@@ -5,7 +5,7 @@ piggybacked on every packet, and sent to a few random members immediately and in
 interval, until the transmit limit for the cluster's size is reached.  Periodically two members
 exchange their full state over TCP, which repairs lost updates.  Failed members and unresponsive
 seed addresses are retried in the same way, so clusters that were started separately or partitioned
-merge.
+merge.  A node also has a ``Router``, which finds paths around broken links.
 
 Source: hashicorp/memberlist, state.go; serf's reconnect.
 """
@@ -14,13 +14,14 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.broadcasts import BroadcastQueue
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import MessageRejected, StreamWanted, TimeMissed
 from podwire.agents.gossip.core.exchange import Exchange
 from podwire.agents.gossip.core.health import Health
+from podwire.agents.gossip.core.links.router import Router
 from podwire.agents.gossip.core.member import GONE, Suspicion, emit_alive
 from podwire.agents.gossip.core.members import MemberTable
 from podwire.agents.gossip.core.messages import (
@@ -36,16 +37,12 @@ from podwire.agents.gossip.core.messages import (
     User,
     emit_message,
 )
-from podwire.agents.gossip.core.packets import (
-    COMPOUND_HEADER,
-    LENGTH_SIZE,
-    MAX_COMPOUND,
-    MAX_PACKET,
-    emit_packet,
-    parse_packet,
-)
-from podwire.agents.gossip.core.prober import Prober
+from podwire.agents.gossip.core.outbox import Outbox
+from podwire.agents.gossip.core.packets import parse_packet
+from podwire.agents.gossip.core.prober import PROBE_SEQUENCES, Prober
 from podwire.agents.gossip.core.running_time import RunningTime
+from podwire.agents.gossip.core.seeker import Seeker
+from podwire.agents.gossip.core.selection import Selection
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.streams import (
     MemberRecord,
@@ -54,7 +51,7 @@ from podwire.agents.gossip.core.streams import (
     StreamReader,
     emit_stream,
 )
-from podwire.emulator.base.backoff import BackoffPolicy
+from podwire.agents.gossip.core.tags import NodeTags
 
 if TYPE_CHECKING:
     import random
@@ -63,12 +60,12 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.exchange import StreamHandler
     from podwire.agents.gossip.core.keyring import KeyRing
+    from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.messages import Message
+    from podwire.agents.gossip.core.outbox import Datagram
     from podwire.agents.gossip.core.streams import StreamMessage
 
 PORT: Final = 7946
-# Waits between attempts to find members: at the start all begin together, later as in serf.
-SEEK: Final = BackoffPolicy(0.05, 30.0)
 # A member that did not run for so long reports it; shorter pauses are usual on a busy host.
 REPORT_MISSED_S: Final = 2.0
 # How many members look themselves when they hear that one is suspected.  Without that confirmations
@@ -77,18 +74,6 @@ CONFIRMING: Final = 5
 # While a cluster starts, its members share a busy host and answer late: for so many others a member
 # begins with one point of bad health.
 MEMBERS_A_POINT: Final = 16
-# Protocol versions from which on a member understands checksums.
-_CRC_SINCE: Final = 5
-# Around a message in a packet: label, CRC.
-_HEADERS: Final = 5
-
-
-class Datagram(NamedTuple):
-    """What to send, and where to."""
-
-    data: bytes
-    ip: int
-    port: int
 
 
 class Membership:
@@ -96,7 +81,7 @@ class Membership:
 
     ``meta`` is the metadata it advertises, ``seeds`` are addresses (ip, port) where others may be.
     ``expected`` are members that start with it: they know each other, and this one, from the start.
-    ``can_relay`` is False for members that packets cannot go through when a link is broken.
+    With ``routes``, a member that is a node (``NodeTags``) finds paths around broken links.
     """
 
     def __init__(
@@ -114,22 +99,23 @@ class Membership:
         keys: KeyRing | None = None,
         label: bytes = b"",
         expected: Collection[MemberRecord] = (),
-        can_relay: Callable[[MemberRecord], bool] = lambda record: True,
+        routes: bool = False,
     ) -> None:
         settings = self._settings = settings or GossipSettings()
         self._rng = rng
         self._keys = keys
         self._label = label
-        self._seeds = tuple(seed for seed in seeds if seed != (ip, port))
         self._events: deque[Event] = deque()
-        self._out: list[Datagram] = []
         # Called with "sent", "received" or "fallback" (an ack over TCP), an address and its
         # messages; with none after a step.
         self.watchers: list[Callable[[str, int, Sequence[object]], None]] = []
-        self._space = MAX_PACKET - _HEADERS - len(label) - (keys.overhead if keys else 0)
-        self._updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
-        self._user_updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
-        self._health = Health(len(expected) // MEMBERS_A_POINT)
+        self._updates = self._broadcast_queue()
+        self._user_updates = self._broadcast_queue()
+        self._outbox = Outbox(self._updates, self._user_updates, keys=keys, label=label)
+        self._health = Health(
+            len(expected) // MEMBERS_A_POINT if settings.extensions else 0,
+            is_enabled=settings.local_health,
+        )
         own = MemberRecord(name, ip, port, meta, 1, MemberState.ALIVE, versions)
         self._size = 1 + len(expected)
         # The incarnation that was last sent to all members.
@@ -140,26 +126,51 @@ class Membership:
         self._table = MemberTable(
             own,
             settings,
-            rng,
             health=self._health,
             updates=self._updates,
             events=self._events,
             now=now,
             expected=expected,
-            can_relay=can_relay,
         )
         # Random initial delays, so that members do not act in lockstep.
         probe_at = now + rng.random() * settings.probe_interval_s
+        self._selection = Selection(self._table, settings, rng)
         self._prober = Prober(
-            self._table, settings, self._health, self, events=self._events, first_at=probe_at
+            self._table,
+            self._selection,
+            settings,
+            health=self._health,
+            sending=self,
+            first_at=probe_at,
         )
+        self._router: Router | None = None
+        if routes and settings.extensions:
+            self._router = self._selection.links = Router(
+                self._table,
+                self._prober,
+                settings,
+                outbox=self._outbox,
+                exchange_state=lambda ip, port, now: self._sync(ip, port, now, join=False),
+                health=self._health,
+                events=self._events,
+                rng=rng,
+            )
         self._time = RunningTime(now)
         # What of it has not changed the health yet.
         self._missed_s = 0.0
         self._gossip_at = now
+        if not settings.extensions:
+            self._gossip_at += rng.random() * settings.gossip_interval_s
         self._sync_at = now + rng.random() * settings.sync_interval_s
-        self._seek_at = now
-        self._seek_wait_s = SEEK.initial_s
+        self._seeker = Seeker(self._table, seeds, rng, now)
+        # True while this member waits for any seed to answer its ping.
+        self._has_asked_all = False
+
+    def _broadcast_queue(self) -> BroadcastQueue:
+        return BroadcastQueue(
+            lambda: self._settings.transmit_limit(self._size),
+            sheds_backlog=self._settings.extensions,
+        )
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -202,18 +213,42 @@ class Membership:
 
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Random live members other than this one and ``besides``."""
-        return self._table.choose(count, besides=besides)
+        return self._selection.live(count, besides=besides)
 
     @property
-    def helpers(self) -> Mapping[str, str]:
-        """Members that reach others which this one does not reach, by the name of the latter."""
-        return self._prober.helpers
+    def next_hops(self) -> Mapping[str, str]:
+        """The first relay to each node that is not reached directly."""
+        return {} if self._router is None else self._router.next_hops
+
+    helpers = next_hops
+
+    def node_at(self, address: int) -> MemberRecord | None:
+        """Return the live node at a member address, if this member routes."""
+        return None if self._router is None else self._router.node_at(address)
+
+    def path_to(self, name: str) -> list[str]:
+        """Return the relays to a node, in order."""
+        return [] if self._router is None else self._router.path_to(name)
+
+    @property
+    def link_problems(self) -> Mapping[str, LinkProblem]:
+        """The problems that this node has found with its links to live nodes."""
+        return {} if self._router is None else self._router.problems()
 
     # -- commands ----------------------------------------------------------------------------------
 
     def set_meta(self, meta: bytes) -> None:
         """Broadcast an update about this member."""
-        self._table.set_meta(meta)
+        self._table.set_meta(meta if self._router is None else self._router.with_own_report(meta))
+
+    def observe_traffic(
+        self, counters: Mapping[str, tuple[int, int]], *, now: float, family: int = 4
+    ) -> None:
+        """Take the pod packets that a tunnel has sent to and received from each neighbor so far."""
+        if self._router is not None:
+            now = self._own_time(now)
+            self._router.observe_traffic(counters, family, now)
+            self._follow_changes(now)
 
     def probe(self, name: str, *, now: float) -> None:
         """Probe a member immediately."""
@@ -247,11 +282,13 @@ class Membership:
     @property
     def has_left(self) -> bool:
         """True when this member may end."""
-        alone = not self._table.choose(1)
+        alone = not self._selection.live(1)
         return self._table.is_leaving and (alone or self.own.name not in self._updates)
 
     def _own_time(self, now: float) -> float:
         """The member's own time, which is paused while it does not run."""
+        if not self._settings.extensions:
+            return self._time.follow(now)
         before_s = self._time.missed_s
         time = self._time.convert(now)
         missed_s = self._time.missed_s - before_s
@@ -282,7 +319,10 @@ class Membership:
         now = self._own_time(now)
         for message in messages:
             self._take(message, ip, port, now)
+            if self._table.changes:
+                self._take_changes(now, ip)
         self._prober.use_time(now)
+        self._follow_changes(now)
         if self._events:
             self._size = self._table.size(now)
 
@@ -290,18 +330,12 @@ class Membership:
         match message:
             case Ping():
                 if message.node in ("", self.own.name):
-                    to = (message.source_ip or ip, message.source_port or port)
-                    self._table.heard(message.source_node, to[0])
-                    ack = Ack(message.seq, self._ack_payload())
-                    self.send(*to, ack, *self._table.obituary(message.source_node, to[0]))
-                    if message.requester and message.requester not in self.helpers:
-                        # If the link is broken, both ends need a relay.
-                        self._prober.probe(message.requester, now)
+                    self._answer(message, message.source_ip or ip, message.source_port or port, now)
             case IndirectPing():
                 to = (message.source_ip or ip, message.source_port or port)
                 self._prober.ping_for(message, *to, now)
             case Ack():
-                self._prober.acked(message.seq, ip, now, message.payload)
+                self._acked(message, ip, port, now)
             case Nack():
                 self._prober.nacked(message.seq)
             case Alive():
@@ -309,22 +343,65 @@ class Membership:
                 self._table.alive(message, now, by_itself=message.ip == ip)
                 if is_idle:
                     self._put_off_gossip(now)
+                if self._router is not None:
+                    self._router.contest_if_failed(message, ip)
             case Suspect():
-                is_new = self._is_alive(message.node)
+                is_new = self._settings.extensions and self._is_alive(message.node)
                 self._table.suspect(message, now)
                 if is_new and self._rng.random() * self._size < CONFIRMING:
                     # Some members probe immediately, instead of in their regular order.
                     self._prober.probe(message.node, now)
             case Dead():
-                self._table.dead(message, now)
+                if self._router is not None and self._router.doubts(message, now):
+                    self._table.suspect(Suspect(*message), now)
+                else:
+                    self._table.dead(message, now)
             case User(payload):
                 self._take_user_message(payload, now)
             case _:
                 pass
 
+    def _answer(self, ping: Ping, ip: int, port: int, now: float) -> None:
+        self._table.heard(ping.source_node, ip)
+        obituary = self._table.obituary(ping.source_node, ip) if self._settings.extensions else ()
+        if ping.is_link_test:
+            via = ip if ping.via == self.own.ip else ping.via
+            messages = [emit_message(Ack(ping.seq)), *map(emit_message, obituary)]
+            self._outbox.send_exactly(ip, port, messages, via=via, family=ping.family)
+        else:
+            self.send(ip, port, Ack(ping.seq, self._ack_payload()), *obituary)
+        if self._router is not None:
+            self._router.pinged(ping, ip, now)
+
+    def _acked(self, ack: Ack, ip: int, port: int, now: float) -> None:
+        if self._has_asked_all and (ip, port) in self._seeker.seeds:
+            self._has_asked_all = False
+            if not self.is_informed:
+                self._sync(ip, port, now, join=True)
+        if ack.seq < PROBE_SEQUENCES:
+            self._prober.acked(ack.seq, ip, now, ack.payload)
+        elif self._router is not None:
+            self._router.acked(ack.seq, now)
+
+    def _take_changes(self, now: float, sender: int = 0) -> None:
+        """Pass on the member table's changes, which a message from ``sender`` may have caused."""
+        changes, self._table.changes = self._table.changes, []
+        for change in changes:
+            if change.has_arrived:
+                self._selection.member_arrived(change.name)
+            if self._router is not None:
+                self._router.member_changed(change, sender, now)
+
+    def _follow_changes(self, now: float) -> None:
+        """Let the routing react; it ends every input."""
+        self._take_changes(now)
+        while self._router is not None and self._router.get_timer() <= now:
+            self._router.handle_timer(now)
+            self._take_changes(now)
+
     def _put_off_gossip(self, now: float) -> None:
         """Retransmit later what was sent to all: they are still processing it."""
-        if self._updates and not self._updates.is_urgent:
+        if self._settings.extensions and self._updates and not self._updates.is_urgent:
             wait_s = self._settings.gossip_interval_s * (1 + self._rng.random())
             self._gossip_at = max(self._gossip_at, now + wait_s)
 
@@ -334,31 +411,21 @@ class Membership:
 
     def send(self, ip: int, port: int, *messages: Message) -> None:
         """Send messages in one packet, and as much news as fits."""
-        emitted = [emit_message(message) for message in messages]
-        space = self._space - COMPOUND_HEADER - sum(len(m) + LENGTH_SIZE for m in emitted)
-        emitted += self._take_updates(space, MAX_COMPOUND - len(emitted))
-        packet = emit_packet(emitted, keys=self._keys, label=self._label)
-        self._out.append(Datagram(packet, ip, port))
-
-    def _take_updates(self, space: int, count: int = MAX_COMPOUND) -> list[bytes]:
-        """News of members first, then that of the program above."""
-        updates = self._updates.take(space, count)
-        if self._user_updates:
-            space -= sum(len(message) + LENGTH_SIZE for message in updates)
-            updates += self._user_updates.take(space, count - len(updates))
-        return updates
+        self._outbox.send(ip, port, messages)
 
     def datagrams_to_send(self) -> list[Datagram]:
         """What to send now."""
+        if self._table.changes:
+            self._follow_changes(self._time.last)
         if self.own.incarnation != self._announced:
             self._announced = self.own.incarnation
-            if self._table.notifies_all and self.own.state is MemberState.ALIVE:
-                self._announce_to_all()
-        out, self._out = self._out, []
+            self._announce_to_all()
+        out = self._outbox.take()
         if self.watchers:
             self.notify()
-            for data, ip, _ in out:
-                self.notify("sent", ip, parse_packet(data, keys=self._keys, label=self._label))
+            for datagram in out:
+                messages = parse_packet(datagram.data, keys=self._keys, label=self._label)
+                self.notify("sent", datagram.ip, messages)
         return out
 
     def notify(self, kind: str = "", ip: int = 0, messages: Sequence[object] = ()) -> None:
@@ -368,15 +435,19 @@ class Membership:
 
     def _announce_to_all(self) -> None:
         """Send this member's update directly to each member; gossip repairs losses."""
-        packet = emit_packet([emit_alive(self.own)], keys=self._keys, label=self._label)
-        self._out += [
-            Datagram(packet, record.ip, record.port)
-            for record in self._table.unsorted()
-            if record.state not in GONE and record.name != self.own.name
-        ]
+        own = self.own
+        if not self._table.notifies_all or own.state is not MemberState.ALIVE:
+            return
+        others = (each for each in self._table.unsorted() if each.name != own.name)
+        live = [each for each in others if each.state not in GONE]
+        if self._router is not None and self._router.floods_own_record:
+            live = [each for each in live if not NodeTags.are_in(each.meta)]
+        self._outbox.send_to_each(live, emit_alive(own))
 
     def next_event(self) -> Event | None:
         """What happened, in order; None if there is nothing more."""
+        if self._table.changes:
+            self._follow_changes(self._time.last)
         return self._events.popleft() if self._events else None
 
     # -- streams -----------------------------------------------------------------------------------
@@ -390,7 +461,7 @@ class Membership:
                 case PushPull():
                     # What is known here, before it is mixed with what the other knows.
                     state = self._emit(self._state(now, join=False))
-                    self._merge(message, now)
+                    self._merge(message, ip, now)
                     return state
                 case User(payload):
                     self._take_user_message(payload, now)
@@ -422,7 +493,8 @@ class Membership:
         def answer(message: StreamMessage, now: float) -> bytes:
             match message:
                 case PushPull():
-                    self._merge(message, self._own_time(now), is_joining=join and self._is_new)
+                    is_joining = join and self._seeker.is_new
+                    self._merge(message, ip, self._own_time(now), is_joining=is_joining)
                 case ErrorResponse(reason):
                     self._events.append(
                         MessageRejected(ip, port, f"the peer rejected our message: {reason}")
@@ -461,9 +533,13 @@ class Membership:
     def _state(self, now: float, *, join: bool) -> PushPull:
         return PushPull(tuple(self._table.current(now)), join, self._user_state())
 
-    def _merge(self, state: PushPull, now: float, *, is_joining: bool = False) -> None:
+    def _merge(self, state: PushPull, sender: int, now: float, *, is_joining: bool = False) -> None:
         self._table.merge(state.members, now)
         self._merge_user_state(state.user_state, is_joining=is_joining)
+        self._take_changes(now, sender)
+        if self._router is not None and not self.is_informed:
+            self._router.joined(now)
+        self._follow_changes(now)
         self.is_informed = True
         self._size = self._table.size(now)
 
@@ -490,13 +566,21 @@ class Membership:
 
     def get_timer(self) -> float:
         """When ``handle_timer`` has something to do."""
-        times = [self._prober.get_timer(), self._sync_at, self._seek_at]
+        times = [self._prober.get_timer(), self._sync_at, self._seeker.next_at]
         suspicion_at = self._table.get_timer()
         if suspicion_at is not None:
             times.append(suspicion_at)
-        if (self._updates or self._user_updates) and self._size > 1:
+        if self._wants_gossip_tick:
             times.append(self._gossip_at)
+        if self._router is not None:
+            times.append(self._router.get_timer())
         return self._time.set_timer(min(times))
+
+    @property
+    def _wants_gossip_tick(self) -> bool:
+        """memberlist ticks regularly, so updates wait.  Here an idle member gossips immediately."""
+        has_updates = bool(self._updates or self._user_updates) and self._size > 1
+        return has_updates or not self._settings.extensions
 
     def handle_timer(self, *, now: float) -> None:
         """Do what is due."""
@@ -504,43 +588,33 @@ class Membership:
         self._size = self._table.size(now)
         self._table.handle_timer(now)
         self._prober.handle_timer(now)
-        if self._seek_at <= now:
+        if self._seeker.next_at <= now:
             self._seek(now)
         if self._sync_at <= now:
             self._sync_at = now + settings.sync_every_s(self._size)
-            for member in self._table.choose(1):
+            for member in self._selection.live(1):
                 self._sync(member.ip, member.port, now, join=False)
-        if self._gossip_at <= now and (self._updates or self._user_updates):
+        self._follow_changes(now)
+        if self._gossip_at <= now and self._wants_gossip_tick:
             self._gossip_at = now + settings.gossip_interval_s
-            self._gossip(now)
-
-    def _gossip(self, now: float) -> None:
-        for member in self._table.choose_listeners(now):
-            updates = self._take_updates(self._space - COMPOUND_HEADER)
-            if not updates:
-                return
-            crc = member.versions[1:2] >= bytes((_CRC_SINCE,))
-            packet = emit_packet(updates, crc=crc, keys=self._keys, label=self._label)
-            self._out.append(Datagram(packet, member.ip, member.port))
-
-    @property
-    def _is_new(self) -> bool:
-        """True in the first minute."""
-        return self._seek_wait_s < SEEK.max_s
+            if self._updates or self._user_updates:
+                self._outbox.gossip(self._selection.listeners(now))
 
     def _seek(self, now: float) -> None:
-        """Retry a failed member, or a seed address where no member was found yet.
+        address = self._seeker.next_address(now, is_informed=self.is_informed)
+        if address is not None:
+            self._sync(*address, now, join=True)
+        if self._router is not None and self._is_rejoining and self._seeker.should_ask_all:
+            # This node may have few links.  It joins the first seed that answers.
+            self._has_asked_all = True
+            own = self.own
+            ping = emit_message(Ping(0, "", own.ip, own.port, own.name, is_link_test=True))
+            for ip, port in self._seeker.seeds:
+                self._outbox.send_exactly(ip, port, [ping])
 
-        In its first minute a member may be the one that does not know the others yet.  Later, the
-        fewer are missing and the more there are to look for them, the less often one does.
-        """
-        records = self._table.unsorted()
-        there = {(r.ip, r.port) for r in records}
-        # The first exchange is with any member: what is expected may have changed long ago.
-        missing = [seed for seed in self._seeds if seed not in there or not self.is_informed]
-        missing += [(lost.ip, lost.port) for lost in self._table.lost()]
-        alive = sum(record.state is MemberState.ALIVE for record in records)
-        if missing and (self._is_new or self._rng.random() * alive < len(missing)):
-            self._sync(*self._rng.choice(missing), now, join=True)
-        self._seek_at = now + self._seek_wait_s
-        self._seek_wait_s = SEEK.after(self._seek_wait_s)
+    @property
+    def _is_rejoining(self) -> bool:
+        """True while this member depends on a peer for the current records of the others."""
+        return not self.is_informed and all(
+            not record.incarnation for record in self._table.unsorted() if record != self.own
+        )

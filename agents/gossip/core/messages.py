@@ -45,8 +45,10 @@ class MessageType(enum.IntEnum):
 class Ping(NamedTuple):
     """Asks ``node`` for an Ack, to be sent to ``source_ip`` and ``source_port``.
 
-    ``requester`` is the member that gets no answer itself, if the ping is for one.  memberlist does
-    not send it, and ignores it.
+    memberlist ignores the other fields.  ``requester`` is the member that gets no answer itself, if
+    the ping is for one.  A link test is no probe, and its ack carries nothing.  With ``via``, the
+    ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
+    same way.  ``digest`` summarizes the sender's link-state graph.
     """
 
     seq: int
@@ -55,6 +57,10 @@ class Ping(NamedTuple):
     source_port: int = 0
     source_node: str = ""
     requester: str = ""
+    is_link_test: bool = False
+    via: int = 0
+    family: int = 0
+    digest: int = 0
 
 
 class IndirectPing(NamedTuple):
@@ -135,6 +141,10 @@ _TYPES: Final[dict[int, Any]] = {
             text("Node"),
             *_SOURCE,
             text("AskedBy")._replace(optional=True),
+            truth("Link")._replace(optional=True),
+            address("Via")._replace(optional=True),
+            number("Family", 8)._replace(optional=True),
+            number("Digest", 32)._replace(optional=True),
         ),
     ),
     MessageType.INDIRECT_PING: (

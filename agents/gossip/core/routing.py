@@ -5,7 +5,7 @@ whose name comes first keeps it, and the other takes another and moves its pods.
 this rule, so they agree before the other has a new subnet.
 
 A suspected node keeps its routes; those of a node that failed or left are removed.  If the direct
-link to a node is broken, its pods are reached through another node that reaches it.
+link to a node is avoided, its pods are reached through the first relay of its path.
 
 A member's change recomputes only its subnets, whatever the cluster size.
 """
@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.tags import NodeTags
+from podwire.emulator.net.addr import IP_MAX, Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.emulator.net.addr import Prefix
 
 
 class PodRoute(NamedTuple):
-    """The route to the pods of ``node``, by its own address or by that of a ``helper``.
+    """The route to the pods of ``node``, by its own address or by that of a ``relay``.
 
     With IPv6, the route to a node's first subnet also leads to its ``subnet6``.
     """
@@ -35,15 +35,15 @@ class PodRoute(NamedTuple):
     subnet: Prefix
     gateway: int
     node: str
-    helper: str = ""
+    relay: str = ""
     subnet6: Prefix | None = None
 
     @property
     def note(self) -> str:
         """What the route is for, for traces."""
-        if not self.helper:
+        if not self.relay:
             return f"pods of {self.node}"
-        return f"pods of {self.node}, through {self.helper}: no response on the direct link"
+        return f"pods of {self.node}, through {self.relay}: the direct link is broken or lossy"
 
 
 class PodRoutes:
@@ -72,13 +72,13 @@ class PodRoutes:
         self._owners: dict[Prefix, list[str]] = {}
         self._shared: set[Prefix] = set()
         self._invalid: dict[str, list[str]] = {}
-        # Nodes that reach others which this one does not reach itself, by the names of the latter.
-        self._helpers: dict[str, str] = {}
+        # The first relay to each node that is not reached directly.
+        self._next_hops: dict[str, str] = {}
         self._routes: dict[Prefix, PodRoute] = {}
         # Subnets whose routes may have changed.
         self._open: set[Prefix] = set()
-        # Nodes that are reached directly, by their addresses.
-        self.direct: dict[int, str] = {}
+        # The names of the other nodes, by their addresses.
+        self.names: dict[int, str] = {}
 
     # -- what changes ------------------------------------------------------------------------------
 
@@ -134,11 +134,12 @@ class PodRoutes:
                     self._shared.add(subnet)
         self._open.update(before, after)
         if ip != old_ip:
-            if self.direct.get(old_ip) == name:
-                del self.direct[old_ip]
-            self._set_direct(name)
-            for other, helper in self._helpers.items():
-                if helper == name:
+            if self.names.get(old_ip) == name:
+                del self.names[old_ip]
+            if node is not None and name != self._own_name:
+                self.names[ip] = name
+            for other, relay in self._next_hops.items():
+                if relay == name:
                     self._reroute(other)
 
     def _disown(self, subnet: Prefix, name: str) -> None:
@@ -149,29 +150,19 @@ class PodRoutes:
         if not owners:
             del self._owners[subnet]
 
-    def set_helpers(self, helpers: Mapping[str, str]) -> None:
-        """Set which nodes reach others that this one does not reach itself."""
-        if helpers == self._helpers:
+    def set_next_hops(self, next_hops: Mapping[str, str]) -> None:
+        """Set the first relay to each node that is not reached directly."""
+        if next_hops == self._next_hops:
             return
-        before, self._helpers = self._helpers, dict(helpers)
-        for name in before.keys() | self._helpers.keys():
-            if before.get(name) != self._helpers.get(name):
+        before, self._next_hops = self._next_hops, dict(next_hops)
+        for name in before.keys() | self._next_hops.keys():
+            if before.get(name) != self._next_hops.get(name):
                 self._reroute(name)
 
     def _reroute(self, name: str) -> None:
         """The way to a node has changed."""
         if name in self._nodes:
             self._open.update(self._nodes[name][2])
-            self._set_direct(name)
-
-    def _set_direct(self, name: str) -> None:
-        if name not in self._nodes or name == self._own_name:
-            return
-        ip = self._nodes[name][1]
-        if self._helpers.get(name) not in self._nodes:
-            self.direct[ip] = name
-        elif self.direct.get(ip) == name:
-            del self.direct[ip]
 
     # -- what follows ------------------------------------------------------------------------------
 
@@ -194,17 +185,24 @@ class PodRoutes:
         if not owners or owners[0] == self._own_name:
             return None
         name = owners[0]
-        helper = self._helpers.get(name, "")
+        relay = self._next_hops.get(name, "")
         ipv6 = self._ipv6.get(name)
         subnet6 = ipv6[1] if ipv6 is not None and ipv6[0] == subnet else None
-        if helper in self._nodes:
-            return PodRoute(subnet, self._nodes[helper][1], name, helper, subnet6)
+        if relay in self._nodes:
+            return PodRoute(subnet, self._nodes[relay][1], name, relay, subnet6)
         return PodRoute(subnet, self._nodes[name][1], name, "", subnet6)
 
     def next_hop(self, name: str) -> str:
         """The node that gets the packets for a node's pods; "" without a route."""
         routes = map(self._routes.get, self._nodes[name][2] if name in self._nodes else ())
-        return next((each.helper or name for each in routes if each and each.node == name), "")
+        return next((each.relay or name for each in routes if each and each.node == name), "")
+
+    def owner_of_tunnel_address(self, address: int) -> str:
+        """Return the node whose subnet starts with this address, or "" if there is none."""
+        owners = self._owners.get(Prefix(address, self._length)) if address <= IP_MAX else None
+        if owners:
+            return owners[0]
+        return next((name for name, (_, own) in self._ipv6.items() if own.network == address), "")
 
     @property
     def lost(self) -> list[tuple[Prefix, str]]:

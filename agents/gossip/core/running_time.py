@@ -25,6 +25,11 @@ class RunningTime:
         self._last = now
         self._timer = math.inf
 
+    @property
+    def last(self) -> float:
+        """The member's time of its last input."""
+        return self._last
+
     def convert(self, now: float) -> float:
         """Return the time of an input; it never goes back, not even if the clock does."""
         time = now - self.missed_s
@@ -38,6 +43,11 @@ class RunningTime:
         elif self._timer - time < ROUNDING_S:
             time = max(time, self._timer)
         self._last = max(self._last, time)
+        return self._last
+
+    def follow(self, now: float) -> float:
+        """Return the clock's time unchanged, as memberlist takes it, but for rounding."""
+        self._last = self._timer if 0 < self._timer - now < ROUNDING_S else now
         return self._last
 
     def set_timer(self, at: float) -> float:

@@ -11,6 +11,7 @@ first versions of serf.  A node has these tags:
   each has only a few addresses
 - ``addr6``, ``podcidr6``: with IPv6, its address and the subnet with the number of ``podcidr``
 - ``ports``: the real UDP ports of its VXLAN and carrier packets, ``8472,8473``
+- ``links``: its links that do not work; see ``links.report``
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import functools
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.errors import GossipMessageError
+from podwire.agents.gossip.core.messages import MAX_META
 from podwire.agents.gossip.core.msgpack_fields import pack, unpack
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, parse_address, parse_ip
@@ -31,7 +33,9 @@ ROLE: Final = "node"
 # Tags are read again with each change of any member, so those of so many nodes are remembered.
 MAX_PARSED: Final = 4096
 # Those that others find a node and its pods by.
-NODE_TAGS: Final = ("addr", "addr6", "blocks", "podcidr", "podcidr6", "ports")
+LINKS: Final = "links"
+NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", "ports")
+ALL_LINKS_OK: Final = "ok"
 
 
 def emit_tags(tags: Mapping[str, str]) -> bytes:
@@ -90,7 +94,9 @@ class NodeTags(NamedTuple):
             tags["addr6"] = format_ip(self.ip6)
         if self.pods6 is not None:
             tags["podcidr6"] = str(self.pods6)
-        return emit_tags({**tags, "ports": f"{self.vxlan_port},{self.carrier_port}"})
+        tags["ports"] = f"{self.vxlan_port},{self.carrier_port}"
+        meta = emit_tags({**tags, LINKS: ALL_LINKS_OK})
+        return meta if len(meta) <= MAX_META else emit_tags(tags)
 
 
 @functools.lru_cache(MAX_PARSED)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
 from podwire.agents.gossip.network import GOSSIP
+from podwire.agents.gossip.parts.traffic import IpipCounters
 from podwire.emulator.host.control.wants import (
     FORWARDING_OF,
     WantedChain,
@@ -18,11 +19,13 @@ from podwire.emulator.host.control.wants import (
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.wire import ipip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from podwire.agents.gossip.core.routing import PodRoute
+    from podwire.agents.gossip.parts.traffic import Counters
     from podwire.emulator.host.control.wants import WantedVtep
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -30,21 +33,8 @@ TUNNEL: Final = "tunl0"
 # Of the node's network, the outer header takes so much.
 OVERHEAD: Final = 20
 PROTOCOL: Final = "gossip"
-# Pods reach the world with their node's address.  What comes through the tunnel and leaves through
-# it again takes a detour over this node.
+# Pods reach the world with their node's address.
 MASQUERADE: Final = "POSTROUTING -s {pods} ! -d {pods} -j MASQUERADE"
-DETOUR: Final = "FORWARD -i {tunnel} -o {tunnel} -j GOSSIP-DETOUR"
-RULES: Final = f"""
-*nat
--A {MASQUERADE}
-COMMIT
-*filter
-:GOSSIP-DETOUR - [0:0]
--I {DETOUR}
-COMMIT
-"""
-# If this node itself has to take a detour, such packets could run in circles.
-NO_SECOND_DETOUR: Final = '-A GOSSIP-DETOUR -d {} -m comment --comment "no second detour" -j DROP\n'
 
 
 class Tunnel:
@@ -55,14 +45,25 @@ class Tunnel:
     # See ``WantedDevice``.
     vxlan = 0, 0
 
-    def __init__(self, linux: NetNs, nic: str) -> None:
+    def __init__(self, linux: NetNs, nic: str, own_ip: int) -> None:
         self._linux = linux
+        self._own_ip = own_ip
+        self.counters: Counters = IpipCounters(linux.netfilter.conntrack, own_ip)
         # The largest packet of a pod that fits there.
         self.mtu = linux.device(nic).mtu - self.overhead
 
     def create(self) -> None:
         """Create the device."""
         self._linux.link_add(self.name, "ipip", mtu=self.mtu)
+
+    def packets_sent(self) -> int:
+        """Return how many packets the device has sent to all nodes."""
+        device = self._linux.link_table.by_name.get(self.name)
+        return 0 if device is None else device.tx.packets
+
+    def send_raw(self, packet: bytes, node: int) -> None:
+        """Encapsulate a packet and send it to the node with this address, without any route."""
+        self._linux.output(ipip.encapsulate(packet, self._own_ip, node))
 
     def next_hop(self, node: int) -> int:
         """Return the gateway of routes that lead to the node with this IPv4 address."""
@@ -87,18 +88,18 @@ class Dataplane:
         self._netfilter = linux.netfilter.of(self._version)
         self._forwarding = FORWARDING_OF[self._version]
         self._masquerade = MASQUERADE.format(pods=pod_cidr)
-        self._detour = DETOUR.format(tunnel=tunnel.name)
-        self._pod_cidr = pod_cidr
         self._subnets: tuple[Prefix, ...] = ()
         # What other nodes have, and what of it is in the kernel: not what is this node's own.
         self._wanted: dict[Prefix, PodRoute] = {}
         self._routes: dict[Prefix, Route] = {}
-        self._detours: set[Prefix] = set()
 
     def start(self) -> None:
         """Make the tunnel and the rules."""
         self._set_up_tunnel()
-        self._netfilter.restore(RULES.format(pods=self._pod_cidr, tunnel=self._tunnel.name))
+        self._add_rule()
+
+    def _add_rule(self) -> None:
+        self._netfilter.restore(f"*nat\n-A {self._masquerade}\nCOMMIT\n")
 
     def _set_up_tunnel(self) -> None:
         if self._tunnel.name not in self._linux.devices:
@@ -115,10 +116,8 @@ class Dataplane:
         if self._subnets and self._subnets[0].network not in present:
             linux.addr_add(device, *Prefix.single(self._subnets[0].network))
         self._tunnel.set_peers(self._wanted.values(), repairs=True)
-        self._write_detours()
-        for table, verb, rule in (("nat", "-A", self._masquerade), ("filter", "-I", self._detour)):
-            if rule not in run_iptables(self._netfilter, ["-t", table, "-S"]).stdout:
-                self._netfilter.restore(f"*{table}\n{verb} {rule}\nCOMMIT\n")
+        if self._masquerade not in run_iptables(self._netfilter, ["-t", "nat", "-S"]).stdout:
+            self._add_rule()
         for route in (*map(_blackhole, self._subnets), *self._routes.values()):
             linux.route_replace(route)
 
@@ -130,7 +129,7 @@ class Dataplane:
             WantedRoute(route, address_of(self._wanted[subnet].node))
             for subnet, route in self._routes.items()
         ]
-        rules = (("nat", self._masquerade.split(" ", 1)), ("filter", self._detour.split(" ", 1)))
+        chain, rule = self._masquerade.split(" ", 1)
         return Wants(
             GOSSIP,
             restart_command(GOSSIP),
@@ -145,15 +144,8 @@ class Dataplane:
             routes,
             self._tunnel.vteps(),
             sysctls=[self._forwarding],
-            chains=[
-                WantedChain(table, chain, texts=[rule], version=self._version)
-                for table, (chain, rule) in rules
-            ],
+            chains=[WantedChain("nat", chain, texts=[rule], version=self._version)],
         )
-
-    def _write_detours(self) -> None:
-        rules = "".join(NO_SECOND_DETOUR.format(subnet) for subnet in sorted(self._detours))
-        self._netfilter.restore(f"*filter\n:GOSSIP-DETOUR - [0:0]\n{rules}COMMIT\n")
 
     def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
         """Set the subnets of the node's own pods; the tunnel has the first one's first address."""
@@ -175,18 +167,11 @@ class Dataplane:
 
     def change_routes(self, changes: Mapping[Prefix, PodRoute | None]) -> None:
         """Change routes to other nodes' pods; None removes one."""
-        detours = self._detours - changes.keys()
         for subnet, route in changes.items():
             if route is None:
                 self._wanted.pop(subnet, None)
-                continue
-            self._wanted[subnet] = route
-            if route.helper:
-                detours.add(subnet)
-        if detours != self._detours:
-            # First the rules: there is no moment in which packets could run in circles.
-            self._detours = detours
-            self._write_detours()
+            else:
+                self._wanted[subnet] = route
         if changes:
             self._tunnel.set_peers(self._wanted.values())
         for subnet in changes:

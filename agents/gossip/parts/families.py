@@ -23,11 +23,12 @@ class Dataplanes:
         self._network = network
         linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
         if 4 in network.ip_families:
-            tunnels[4] = Tunnel(linux, machine.nic)
+            tunnels[4] = Tunnel(linux, machine.nic, machine.config.ip)
         if 6 in network.ip_families:
             from podwire.agents.gossip.parts.vxlan_tunnel import VxlanTunnel
 
             tunnels[6] = VxlanTunnel(machine)
+        self.tunnels: Mapping[int, Tunnel] = tunnels
         # Pods get the smallest MTU of the tunnels.
         self.mtu = min(tunnel.mtu for tunnel in tunnels.values())
         self._planes = {

@@ -25,7 +25,6 @@ from podwire.agents.gossip.core.messages import MAX_META, PLAIN_VERSIONS, SERF_V
 from podwire.agents.gossip.core.routing import PodRoutes
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.serf.rpc import PORT as RPC_PORT
-from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.gossip.core.streams import REMEMBERED, MemberState
 from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
 from podwire.agents.gossip.core.tags import NodeTags, parse_tags
@@ -34,14 +33,13 @@ from podwire.agents.gossip.host import HostSockets
 from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.parts import reports
 from podwire.agents.gossip.parts.command import SERF
-from podwire.agents.gossip.parts.dataplane import TUNNEL
 from podwire.agents.gossip.parts.families import Dataplanes
 from podwire.agents.gossip.parts.planned import planned_members, tags_of
 from podwire.agents.gossip.parts.pods import RoutedPods
 from podwire.agents.gossip.parts.reports import STATES
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.agents.gossip.parts.subnets import OwnSubnets
-from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
+from podwire.agents.gossip.parts.tunnel_watch import TunnelWatch
 from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
@@ -76,8 +74,6 @@ MAX_LEAVE: Final = 32
 LEAVE_NODES: Final = 3
 # The sockets get so long to send it.
 SENDING_S: Final = 0.02
-# The tunnel's packets are looked at when a probe wakes the process, but at least this often.
-MAX_CHECK_S: Final = 1.0
 # How often to look for subnets without pods.
 EMPTY_CHECK_S: Final = 10.0
 
@@ -95,13 +91,6 @@ class GossipNode(NodeNetwork):
         self._network = network
         self._env = machine.unit_env(GOSSIP, machine.env)
         self._dataplane = Dataplanes(network, machine)
-        root = machine.kernel.root
-        devices = root.link_table.by_name
-        self._traffic = TunnelTraffic(
-            root.netfilter.conntrack,
-            config.ip,
-            lambda: devices[TUNNEL].tx.packets if TUNNEL in devices else 0,
-        )
         self._entries = {node.name: node for node in config.nodes}
         own = self._entries.pop(config.name, None)
         if own is None:
@@ -143,11 +132,10 @@ class GossipNode(NodeNetwork):
         self._planned = planned
         self._has_run = False
         self._watchers: list[Any] = []
-        self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
         self._routes = PodRoutes(
             config.name, network.pod_cidr, network.subnet_len, network.subnet6_of
         )
-        self._checking: asyncio.TimerHandle | None = None
+        self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
         self._update: asyncio.Handle | None = None
         self._has_state = asyncio.Event()
         self._notes = RateLimitedWarnings()
@@ -166,11 +154,11 @@ class GossipNode(NodeNetwork):
             now=asyncio.get_running_loop().time(),
             meta=meta,
             seeds=[(parse_ip(node.underlay), PORT) for node in config.nodes],
-            settings=PROFILES[network.profile],
+            settings=network.settings,
             versions=self._planned.versions,
             expected=tuple(expected),
             keys=None if self._keys is None else self._keys.open(env.rng),
-            can_relay=lambda record: NodeTags.are_in(record.meta),
+            routes=True,
         )
         self._member.watchers = self._watchers
         self._daemon = GossipDaemon(
@@ -181,8 +169,18 @@ class GossipNode(NodeNetwork):
             env.log,
             ip=config.ip,
             on_event=self._member_event,
-            on_wake=self._check_traffic,
+            on_wake=lambda: self._tunnel_watch.check(),
+            send_in_tunnel=lambda datagram: self._tunnel_watch.send(datagram),
             gate=env.gate,
+        )
+        self._tunnel_watch: TunnelWatch = TunnelWatch(
+            self._member,
+            self._dataplane.tunnels,
+            self._routes,
+            probe_interval_s=network.settings.probe_interval_s,
+            gate=env.gate,
+            receive=self._daemon.receive,
+            update=self._daemon.update,
         )
         self._serf: SerfTools | None = None
         if isinstance(self._member, SerfMember):
@@ -237,11 +235,12 @@ class GossipNode(NodeNetwork):
                 if self._serf is not None:
                     group.create_task(self._serf.run(self._machine.sockets), name="gossip.rpc")
                 self._running = group.create_task(self._daemon.run(), name="gossip.member")
+                watching = self._tunnel_watch.run(self._machine.sockets)
+                group.create_task(watching, name="gossip.tunnels")
         finally:
-            for timer in (self._checking, self._update):
-                if timer is not None:
-                    timer.cancel()
-            self._checking = self._update = None
+            if self._update is not None:
+                self._update.cancel()
+                self._update = None
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
@@ -286,22 +285,6 @@ class GossipNode(NodeNetwork):
         if keys is True:
             keys = (generated_key(config.kubelet_token),)
         return KeyFile(config.root / KEY_FILE, keys, self._env.log)
-
-    def _check_traffic(self) -> None:
-        """Probe nodes that do not answer packets: their link may be broken."""
-        silent = self._traffic.silent(self._routes.direct, self._now())
-        for ip in silent:
-            self._member.probe(self._routes.direct[ip], now=self._now())
-        if self._checking is not None:
-            self._checking.cancel()
-            self._checking = None
-        if self._traffic.is_busy or PROFILES[self._network.profile].probe_interval_s > MAX_CHECK_S:
-            wait_s = CHECK_S if self._traffic.is_busy else MAX_CHECK_S
-            self._checking = asyncio.get_running_loop().call_later(wait_s, self._check_again)
-
-    def _check_again(self) -> None:
-        self._check_traffic()
-        self._daemon.update()
 
     # -- the own subnets ---------------------------------------------------------------------------
 
@@ -448,7 +431,7 @@ class GossipNode(NodeNetwork):
     def _update_routes(self) -> None:
         self._update = None
         self._routes.update(self._member.own)
-        self._routes.set_helpers(self._member.helpers)
+        self._routes.set_next_hops(self._member.next_hops)
         self._dataplane.change_routes(self._routes.take_changes())
         self._member.notify()
         for subnet, owner in self._routes.lost:
@@ -457,8 +440,12 @@ class GossipNode(NodeNetwork):
     # -- what can be seen --------------------------------------------------------------------------
 
     def detours(self) -> Mapping[str, str]:
-        """Nodes with a broken link, and their helpers."""
-        return reports.detours(self._member)
+        """The first relay to each node that is not reached directly."""
+        return self._member.next_hops
+
+    def link_problems(self) -> Mapping[str, str]:
+        """What this node advertises about its links, by the name of the peer."""
+        return {name: problem.value for name, problem in self._member.link_problems.items()}
 
     def watch_protocol(self, report: ProtocolReport) -> None:
         """See ``NodeNetwork``."""

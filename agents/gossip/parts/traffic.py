@@ -1,72 +1,79 @@
-"""Finds nodes that get packets through the tunnel and send none back."""
+"""Counts the packets that a tunnel exchanges with each node, from the entries of conntrack."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from collections import Counter
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
-from podwire.emulator.net.stack.packet import IPIP
+from podwire.emulator.net.wire import ipip, udp
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Collection
 
+    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection
     from podwire.emulator.net.stack.netfilter.conntrack.table import ConntrackTable
 
-# How often to look while packets are sent, and for how long after the last one: programs that talk
-# to each other often pause for a second.  How long a node may be silent.
-CHECK_S: Final = 0.2
-BUSY_S: Final = 2.0
-SILENT_S: Final = 0.15
+# The entries of conntrack that are searched for each reading of VXLAN's counters, on average.
+SEARCHED_ENTRIES: Final = 2000
 
 
-@dataclass(slots=True)
-class _Peer:
-    heard: int = 0
-    # What had been sent when it was last heard, or returned as silent.
-    sent: int = 0
-    silent_since: float | None = None
+class Counters(Protocol):
+    """The packet counters of one tunnel."""
+
+    def read(self, peers: Collection[int]) -> dict[int, tuple[int, int]]:
+        """Return the packets sent to and received from the peers that were sent any."""
 
 
-class TunnelTraffic:
-    """Compares the counters that conntrack has for IP in IP with each node."""
+class IpipCounters:
+    """IP in IP has one entry for each pair of nodes."""
 
-    def __init__(
-        self, conntrack: ConntrackTable, own_ip: int, count_sent: Callable[[], int]
-    ) -> None:
-        """``count_sent`` returns how many packets the tunnel has sent in all."""
+    def __init__(self, conntrack: ConntrackTable, own_ip: int) -> None:
         self._conntrack = conntrack
         self._own_ip = own_ip
-        self._count_sent = count_sent
-        self._sent = 0
-        self._busy_until = 0.0
-        # True if packets were sent lately or an answer is waited for: look again soon.
-        self.is_busy = False
-        self._peers: dict[int, _Peer] = {}
 
-    def silent(self, ips: Iterable[int], now: float) -> list[int]:
-        """Return the nodes of ``ips`` that have been silent for SILENT_S since a packet to them."""
-        sent_before, self._sent = self._sent, self._count_sent()
-        if self._sent == sent_before and not self.is_busy:
-            return []
-        if self._sent != sent_before:
-            self._busy_until = now + BUSY_S
-        self.is_busy = now < self._busy_until
-        found = []
-        for ip in ips:
-            entry = self._conntrack.lookup(Tuple(IPIP, self._own_ip, ip, 0, 0))
-            if entry is None:
-                self._peers.pop(ip, None)
-                continue
-            connection, is_reply = entry
-            sent, heard = connection.packets[is_reply], connection.packets[not is_reply]
-            peer = self._peers.setdefault(ip, _Peer())
-            if heard == peer.heard and sent != peer.sent:
-                if peer.silent_since is None:
-                    peer.silent_since = now
-                if now - peer.silent_since < SILENT_S:
-                    self.is_busy = True
-                    continue
-                found.append(ip)
-            peer.heard, peer.sent, peer.silent_since = heard, sent, None
-        return found
+    def read(self, peers: Collection[int]) -> dict[int, tuple[int, int]]:
+        """See ``Counters``."""
+        counters = {}
+        for peer in peers:
+            entry = self._conntrack.lookup(Tuple(ipip.PROTO, self._own_ip, peer, 0, 0))
+            if entry is not None:
+                connection, is_reply = entry
+                counters[peer] = connection.packets[is_reply], connection.packets[not is_reply]
+        return counters
+
+
+class VxlanCounters:
+    """VXLAN has an entry for each direction and source port, which only a search finds.
+
+    A large table is searched less often; in between, the known entries are read.
+    """
+
+    def __init__(self, conntrack: ConntrackTable, own_ip: int, port: int) -> None:
+        self._conntrack = conntrack
+        self._own_ip = own_ip
+        self._port = port
+        self._budget = 0
+        # The packets of each known entry that have been counted.
+        self._counted: dict[Connection, int] = {}
+        self._sent: Counter[int] = Counter()
+        self._received: Counter[int] = Counter()
+
+    def read(self, peers: Collection[int]) -> dict[int, tuple[int, int]]:
+        """See ``Counters``."""
+        self._budget += SEARCHED_ENTRIES
+        if self._budget >= len(self._conntrack):
+            self._budget = 0
+            self._counted = {
+                connection: self._counted.get(connection, 0)
+                for connection in self._conntrack
+                if connection.proto == udp.PROTO and connection.original.dport == self._port
+            }
+        for connection, counted in self._counted.items():
+            _, source, destination, _, _ = connection.original
+            packets = self._counted[connection] = connection.packets[0]
+            if source == self._own_ip and destination in peers:
+                self._sent[destination] += packets - counted
+            elif source in peers:
+                self._received[source] += packets - counted
+        return {peer: (sent, self._received[peer]) for peer, sent in self._sent.items()}

@@ -10,9 +10,13 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.parts.dataplane import Tunnel
+from podwire.agents.gossip.parts.traffic import VxlanCounters
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.wants import WantedVtep
+from podwire.emulator.net.stack.devices.tunnel import Vxlan
 from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.wire import ip, udp, vxlan
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV6
 from podwire.emulator.net.wire.ipv6 import link_local
 
 if TYPE_CHECKING:
@@ -35,9 +39,10 @@ class VxlanTunnel(Tunnel):
     overhead = 50
 
     def __init__(self, machine: Machine) -> None:
-        super().__init__(machine.kernel.root, machine.nic)
+        super().__init__(machine.kernel.root, machine.nic, machine.config.ip)
         self._machine = machine
         self.vxlan = VNI, machine.config.pod_network.ports.vxlan
+        self.counters = VxlanCounters(self._linux.netfilter.conntrack, self._own_ip, self.vxlan[1])
         self._peers: set[int] = set()
 
     def create(self) -> None:
@@ -54,6 +59,16 @@ class VxlanTunnel(Tunnel):
             srcport=machine.vxlan_source_ports,
         )
         self._linux.sysctl[f"net.ipv6.conf.{self.name}.accept_dad"] = 0
+
+    def send_raw(self, packet: bytes, node: int) -> None:
+        device = self._linux.link_table.by_name.get(self.name)
+        if not isinstance(device, Vxlan):
+            return
+        own = self._own_ip
+        frame = _mac(node) + _mac(own) + ETHERTYPE_IPV6.to_bytes(2, "big") + packet
+        source_port = device.source_port(packet)
+        datagram = udp.build(own, node, source_port, device.port, vxlan.header(VNI) + frame)
+        self._linux.output(ip.build(own, node, udp.PROTO, datagram))
 
     def next_hop(self, node: int) -> int:
         return link_local(_mac(node))
@@ -73,5 +88,6 @@ class VxlanTunnel(Tunnel):
 
     def vteps(self) -> Sequence[WantedVtep]:
         return [
-            WantedVtep(self.name, self.next_hop(ip), _mac(ip), ip) for ip in sorted(self._peers)
+            WantedVtep(self.name, self.next_hop(node), _mac(node), node)
+            for node in sorted(self._peers)
         ]

@@ -63,7 +63,7 @@ def test_pods_reach_each_other_and_members_are_listed(tmp_path: Path) -> None:
         members = await nodes[1].run("serf", "members")
         assert members.splitlines()[2] == (
             "node-2  172.17.4.203:7946  alive  "
-            "addr=172.17.4.203,podcidr=10.244.2.0/24,ports=8472,8473,role=node"
+            "addr=172.17.4.203,links=ok,podcidr=10.244.2.0/24,ports=8472,8473,role=node"
         )
         assert all(node.network.faults() == [] for node in nodes)
 

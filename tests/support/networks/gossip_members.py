@@ -109,7 +109,6 @@ class GossipWorld:
             settings=self._settings,
             keys=KeyRing(self._keys, rng.randbytes) if self._keys else None,
             expected=[record for record in self._planned if record.name != name],
-            can_relay=lambda record: record.name.startswith(NODE),
         )
 
     # -- what tests do -----------------------------------------------------------------------------
@@ -228,7 +227,7 @@ class GossipWorld:
                 self._connect(host, event)
         if len(host.events) > count:
             self.on_event(host)
-        for data, ip, _ in member.datagrams_to_send():
+        for data, ip, *_ in member.datagrams_to_send():
             host.packets += 1
             host.octets += len(data)
             other = self._host_at(ip)

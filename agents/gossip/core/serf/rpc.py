@@ -38,7 +38,7 @@ from podwire.agents.gossip.core.serf.queries import (
     tag_filter,
 )
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.core.tags import NODE_TAGS, emit_tags, parse_tags
+from podwire.agents.gossip.core.tags import LINKS, NODE_TAGS, emit_tags, parse_tags
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.net.addr import parse_ip
@@ -310,7 +310,8 @@ class RpcSession:
             if name in NODE_TAGS:
                 raise RpcError(f"tag {name} identifies this node's location and cannot be changed")
         old = parse_tags(self._member.own.meta)
-        kept = {name: value for name, value in old.items() if name not in deleted}
+        # The member adds as much of its link report as fits.
+        kept = {name: value for name, value in old.items() if name not in (*deleted, LINKS)}
         meta = emit_tags({**kept, **tags})
         if len(meta) > MAX_META:
             raise RpcError(f"Encoded length of tags exceeds limit of {MAX_META} bytes")

@@ -40,14 +40,14 @@ def routes_among(
     routes = PodRoutes(own_name, POD_CIDR, 24)
     for each in members:
         routes.update(each)
-    routes.set_helpers(helpers or {})
+    routes.set_next_hops(helpers or {})
     return routes
 
 
 def test_tags_are_serf_s() -> None:
     tags = NodeTags(parse_ip("172.17.4.201"), (Prefix.parse("10.244.3.0/24"),), 8472, 8473)
     meta = tags.emit()
-    assert meta.startswith(b"\xff\x84\xa4role\xa4node\xa4addr\xac172.17.4.201")
+    assert meta.startswith(b"\xff\x85\xa4role\xa4node\xa4addr\xac172.17.4.201")
     assert NodeTags.parse(meta) == tags
     assert NodeTags.parse(b"\xff\x81\xa4role\xa3web") is None
     assert parse_tags(b"web") == {"role": "web"}
@@ -90,7 +90,7 @@ def test_routes_lead_to_all_nodes_that_are_not_gone() -> None:
         PodRoute(Prefix.parse("10.244.2.0/24"), parse_ip("172.17.4.203"), "node-2"),
     ]
     assert routes.take_changes() == {}
-    assert [*routes.direct.values()] == ["node-1", "node-2", "node-5"]
+    assert [*routes.names.values()] == ["node-1", "node-2", "node-5"]
 
 
 def test_only_changed_routes_are_reported() -> None:
@@ -111,11 +111,11 @@ def test_pods_behind_a_broken_link_are_reached_through_the_helper() -> None:
     routes = routes_among(members, helpers={"node-1": "node-3", "node-2": "serf"})
     broken, other, _ = routes.take_changes().values()
     assert broken == PodRoute(subnet, parse_ip("172.17.4.204"), "node-1", "node-3")
-    assert broken.note == "pods of node-1, through node-3: no response on the direct link"
+    assert broken.note == "pods of node-1, through node-3: the direct link is broken or lossy"
     # A member that is no node forwards no packets.
     assert other is not None
-    assert (other.gateway, other.helper) == (parse_ip("172.17.4.203"), "")
-    assert [*routes.direct.values()] == ["node-2", "node-3"]
+    assert (other.gateway, other.relay) == (parse_ip("172.17.4.203"), "")
+    assert [*routes.names.values()] == ["node-2", "node-3"]
     # Without its helper the node is tried directly.
     routes.update(member("node-3", state=MemberState.DEAD))
     assert routes.take_changes() == {
@@ -171,7 +171,7 @@ def test_incremental_changes_add_up_to_the_final_routes(
     for step in story:
         if isinstance(step, dict):
             helpers = step
-            routes.set_helpers(step)
+            routes.set_next_hops(step)
         else:
             name, state, subnets = step
             texts = [str(Prefix((10 << 24) + (244 << 16) + (n << 8), 24)) for n in subnets]
@@ -181,7 +181,7 @@ def test_incremental_changes_add_up_to_the_final_routes(
     anew = routes_among(members.values(), helpers=helpers)
     assert {s: r for s, r in known.items() if r is not None} == anew.take_changes()
     assert (routes.lost, routes.problems) == (anew.lost, anew.problems)
-    assert routes.direct == anew.direct
+    assert routes.names == anew.names
 
 
 def test_a_node_takes_the_next_free_subnet_of_its_share_and_then_any() -> None:

@@ -1,0 +1,17 @@
+"""Routing around links that do not work: link state by exception.
+
+Every node assumes a full mesh, and advertises only its exceptions.  A healthy cluster therefore
+sends and computes nothing for routing.  docs/gossip.md explains the protocol.
+
+- ``traffic`` notices neighbors that receive pod packets and send none back.
+- ``link`` decides from pings whether one link is up, lossy or down; ``pinger`` sends the pings.
+- ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
+  tunnels and the relays that carry traffic.
+- ``report`` is the format of the advertised exceptions, a serf tag.
+- ``flooding`` brings each update to every node, where random gossip would miss some.
+- ``graph`` holds the reports of all nodes, and ``paths`` computes the shortest paths in it.
+- ``earlier_release`` finds relays to nodes that advertise nothing.
+- ``router`` connects these parts with each other and with the membership protocol.
+
+Nodes are identified by their member addresses here, because those fit into a bitmap.
+"""

@@ -1,0 +1,144 @@
+"""One node's view of the network: all live nodes, their link reports, and the paths to them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from zlib import crc32
+
+from podwire.agents.gossip.core.links.paths import last_hops
+from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report, parse_report
+from podwire.agents.gossip.core.streams import MemberState
+from podwire.agents.gossip.core.tags import NodeTags
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.streams import MemberRecord
+
+
+class Graph:
+    """The nodes that are alive or suspected, including this one, by member address."""
+
+    def __init__(self, own: int) -> None:
+        self.own = own
+        self.nodes: dict[int, MemberRecord] = {}
+        self._impaired: set[int] = set()
+        # The node before each destination, as of the last ``compute_paths``.
+        self._last_hops: dict[int, int] | None = None
+        # The first relay to each node that is reachable, but not directly.
+        self.next_hops: dict[int, int] = {}
+        # The nodes that have no path, or only one through a suspected relay.
+        self.cut_off: set[int] = set()
+
+    def put(self, record: MemberRecord) -> None:
+        """Add a live node, or replace its record."""
+        self.nodes[record.ip] = record
+        if self.report(record.ip).is_empty:
+            self._impaired.discard(record.ip)
+        else:
+            self._impaired.add(record.ip)
+
+    def remove(self, address: int) -> None:
+        """Remove a node that has failed or left."""
+        self.nodes.pop(address, None)
+        self._impaired.discard(address)
+
+    @property
+    def is_full_mesh(self) -> bool:
+        """True if no node reports a problem."""
+        return not self._impaired
+
+    @property
+    def has_paths(self) -> bool:
+        """True if the last computation of paths had to consider any problem."""
+        return self._last_hops is not None
+
+    def report(self, address: int) -> Report:
+        """Return what a live node advertises."""
+        return parse_report(self.nodes[address].meta) or NO_PROBLEMS
+
+    def takes_part(self, address: int) -> bool:
+        """True for a live node that advertises its links; those of earlier releases do not."""
+        return address in self.nodes and parse_report(self.nodes[address].meta) is not None
+
+    def is_suspected(self, address: int) -> bool:
+        """True if this node is suspected of having failed."""
+        return address in self.nodes and self.nodes[address].state is MemberState.SUSPECT
+
+    def are_linked(self, one: int, other: int) -> bool:
+        """True unless one of two live nodes reports their link as down."""
+        return other not in self.report(one).down and one not in self.report(other).down
+
+    def is_clean(self, one: int, other: int) -> bool:
+        """True if two nodes are live, and neither reports a problem of their link."""
+        if one not in self.nodes or other not in self.nodes:
+            return False
+        return not self.report(one).avoids(other) and not self.report(other).avoids(one)
+
+    def has_tunnel_address(self, address: int) -> bool:
+        """True if a live node has a first subnet, and no other node claims it too."""
+        claims = {node: NodeTags.parse(record.meta) for node, record in self.nodes.items()}
+        own = claims.pop(address)
+        if own is None or not own.pods:
+            return False
+        return not any(tags is not None and own.pods[0] in tags.pods for tags in claims.values())
+
+    def digest(self) -> int:
+        """Return a number, never 0, that differs between nodes whose graphs differ."""
+        total = 0
+        for record in self.nodes.values():
+            total += crc32(b"%d %d %d" % (record.ip, record.incarnation, record.state))
+        return total % 0xFFFFFFFF + 1
+
+    # -- paths -------------------------------------------------------------------------------------
+
+    def compute_paths(self) -> None:
+        """Update ``next_hops`` and ``cut_off``."""
+        self.next_hops, self.cut_off, self._last_hops = {}, set(), None
+        if self.is_full_mesh or self.own not in self.nodes:
+            return
+        suspected = {address for address in self.nodes if self.is_suspected(address)}
+        self._last_hops = last_hops(
+            self.own,
+            {address: self.report(address) for address in self.nodes},
+            suspected=suspected,
+            never_relays={address for address in self.nodes if not self.takes_part(address)},
+        )
+        self.cut_off = self.nodes.keys() - self._last_hops.keys() - {self.own}
+        for node, previous in self._last_hops.items():
+            if previous == self.own:
+                continue
+            self.next_hops[node] = self.next_hops.get(previous, previous)
+            if previous in suspected or previous in self.cut_off:
+                self.cut_off.add(node)
+
+    def relays_to(self, address: int) -> list[int]:
+        """Return the relays on the path to a node, in order."""
+        relays: list[int] = []
+        if self._last_hops is not None:
+            while (address := self._last_hops.get(address, self.own)) != self.own:
+                relays.append(address)
+        return relays[::-1]
+
+    def nodes_behind(self, relay: int) -> list[int]:
+        """Return the nodes whose path has this neighbor as its only relay."""
+        if self._last_hops is None or relay in self.next_hops:
+            return []
+        return sorted(node for node, previous in self._last_hops.items() if previous == relay)
+
+    def watched_nodes(self) -> list[int]:
+        """Return the neighbors that this node must ping regularly, so that their death is noticed.
+
+        In a full mesh, each node is probed by the one before it in the order of names.  Where that
+        link is down, the duty passes to the nearest earlier node that has a link.
+        """
+        if self.own not in self.nodes:
+            return []
+        ring = sorted(self.nodes, key=lambda address: self.nodes[address].name)
+        start = ring.index(self.own)
+        following = ring[start + 1 :] + ring[:start]
+        watched = []
+        for position, node in enumerate(following):
+            if position and self.are_linked(self.own, node):
+                between = reversed(following[:position])
+                if not any(self.are_linked(other, node) for other in between):
+                    watched.append(node)
+        return watched

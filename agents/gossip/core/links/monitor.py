@@ -1,0 +1,337 @@
+"""Tests this node's links to other nodes, and decides which of them to advertise as broken.
+
+Links rarely break alone.  When one goes down, or another node reports a link to this one, the
+monitor pings all of its links once: a *sweep*.  Only the ends of broken links sweep, so the cost
+follows the size of the failure.
+
+A silent link can also mean that its peer has died, which SWIM reports to everyone with one message.
+Such a link is *withheld* until there is a sign of life: an indirect ack, or a newer record of the
+peer.  If more links are silent than a few deaths explain, they are all advertised.
+
+Links that are down or lossy, and links to failed nodes, are retested in turn at a bounded rate.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import TYPE_CHECKING, Final, Protocol
+
+from podwire.agents.gossip.core.links.link import Link, LinkState, Route
+from podwire.agents.gossip.core.links.survey import Survey, clean_answers
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.link import LinkPolicy
+    from podwire.agents.gossip.core.links.pinger import Pinger
+
+# This many silent nodes may have died together; SWIM probes each.  More mean broken links.
+MAX_WITHHELD: Final = 3
+# The links that a sweep starts to test at a time, which a socket's buffer holds the acks of.
+SWEEP_BATCH: Final = 64
+# Retests go out in batches, 12 a second at most: the 29 links of one of 30 nodes take 2.4 s.
+RETEST_BATCH: Final = 4
+RETEST_PAUSE_S: Final = 1 / 3
+# A survey's result is trusted for this long.
+SURVEY_VALID_S: Final = 30.0
+
+
+class LinkListener(Protocol):
+    """What the monitor reports to; each method takes a neighbor's address."""
+
+    def link_answered(self, address: int, now: float) -> None:
+        """The neighbor has answered a ping."""
+
+    def link_overdue(self, address: int, now: float) -> None:
+        """The neighbor is silent, and may have died."""
+
+    def link_recovered(self, address: int, now: float) -> None:
+        """The link was down, and is not any more."""
+
+    def is_accused_by_others(self, address: int) -> bool:
+        """Return whether another node has raised a suspicion of the neighbor."""
+
+
+class LinkMonitor:
+    """The direct links of one node.  ``has_news`` is set when its problems may have changed."""
+
+    def __init__(
+        self,
+        graph: Graph,
+        pinger: Pinger,
+        policy: LinkPolicy,
+        listener: LinkListener,
+        *,
+        rng: random.Random,
+        retest_interval_s: float,
+    ) -> None:
+        self.has_news = False
+        self.down: set[int] = set()
+        self.lossy: set[int] = set()
+        self._graph = graph
+        self._pinger = pinger
+        self._policy = policy
+        self._listener = listener
+        self._retest_interval_s = retest_interval_s
+        # Only the links that are being tested, are slow, or are not up.
+        self._links: dict[int, Link] = {}
+        # The silent neighbors that are known to be alive, or whose links are advertised.
+        self._confirmed: set[int] = set()
+        self._sweep_waiting: list[int] = []
+        self._sweep_open: set[int] = set()
+        self._sweep_at = math.inf
+        self._swept_at = -math.inf
+        self._retests: deque[int] = deque()
+        self._retest_at = math.inf
+        self._all_retested_at = -math.inf
+        self._survey = Survey(self._measure_strictly, rng)
+        self._surveyed_at = -math.inf
+        self._advertised_lossy: frozenset[int] = frozenset()
+        self._count_lossy()
+
+    # -- what is known -----------------------------------------------------------------------------
+
+    @property
+    def is_sweeping(self) -> bool:
+        """True while a sweep may still find more broken links."""
+        return bool(self._sweep_waiting or self._sweep_open)
+
+    def neighbors(self) -> set[int]:
+        """Return the live nodes whose links are not down."""
+        return self._graph.nodes.keys() - self.down - {self._graph.own}
+
+    def is_healthy(self, address: int) -> bool:
+        """True if a link is up, and nothing casts doubt on that."""
+        link = self._links.get(address)
+        return link is None or (link.state is LinkState.UP and not link.is_busy)
+
+    def round_trip_s(self, address: int) -> float:
+        """Return the latency of a link, or 0 if it is negligible or unknown."""
+        link = self._links.get(address)
+        return 0.0 if link is None else link.round_trip_s
+
+    def withheld(self) -> list[int]:
+        """Return the silent nodes that are neither suspected nor known to be alive."""
+        silent = (self.down - self._confirmed) & self._graph.nodes.keys()
+        return sorted(address for address in silent if not self._graph.is_suspected(address))
+
+    def down_links(self) -> frozenset[int]:
+        """Return the links to advertise as down.
+
+        Once there is a reason for an update, it includes the withheld links.  A link stays in the
+        report when its peer fails, because that costs no update.
+        """
+        advertised = self._graph.report(self._graph.own).down
+        confirmed = self.down & self._confirmed
+        if confirmed - advertised or len(self.withheld()) > MAX_WITHHELD:
+            self._confirmed |= self.down & self._graph.nodes.keys()
+        return frozenset(self.down & self._confirmed)
+
+    def lossy_links(self) -> frozenset[int]:
+        """Return the links to advertise as lossy."""
+        if self._survey.is_running:
+            self._advertised_lossy &= self.lossy
+        elif self.neighbors() - self.lossy:
+            self._advertised_lossy = frozenset(self.lossy)
+        else:
+            self._advertised_lossy = frozenset()
+        return self._advertised_lossy
+
+    # -- requests ----------------------------------------------------------------------------------
+
+    def check(self, address: int, now: float) -> None:
+        """Test the link to a node."""
+        link = self._link(address)
+        link.check(now)
+        self._pinger.schedule(link)
+
+    def measure(self, address: int, now: float) -> None:
+        """Test the link to a node that has missed a ping, also for loss."""
+        link = self._link(address)
+        link.measure(now, strictly=2 * len(self.lossy) > len(self._graph.nodes))
+        self._pinger.schedule(link)
+
+    def sweep(self, now: float) -> None:
+        """Test all links that are not down."""
+        if not self.is_sweeping:
+            self._sweep_waiting = sorted(self.neighbors(), reverse=True)
+            self._sweep_at = now
+
+    def heard_from(self, address: int, now: float) -> None:
+        """Retest a link that is down, because a ping has arrived over it."""
+        if address in self.down and now - self._links[address].pinged_at > self._policy.retry_s:
+            self.check(address, now)
+
+    def is_alive(self, address: int, now: float) -> None:
+        """Take a sign of life of a node that has arrived by another way than its link."""
+        link = self._links.get(address)
+        if link is None or address in self._confirmed:
+            return
+        if link.state is LinkState.DOWN:
+            # The verdict may be from the time when the node was dead.
+            self.forget(address, now)
+            self.check(address, now)
+            self._confirmed.add(address)
+        elif link.silent_since is not None:
+            self._confirmed.add(address)
+
+    def expect_down(self, address: int, now: float) -> None:
+        """Test the link to a live node that does not reach this one."""
+        self.check(address, now)
+        self._confirmed.add(address)
+
+    def has_failed(self, address: int, now: float) -> None:
+        """Keep retesting a failed node, so that the end of a partition is noticed."""
+        link = self._link(address)
+        link.assume_down()
+        if address not in self._graph.report(self._graph.own).down:
+            self._confirmed.discard(address)
+        self._pinger.schedule(link)
+        self._observe(link, now)
+
+    def forget(self, address: int, now: float) -> None:
+        """Drop all knowledge of a link."""
+        link = self._links.pop(address, None)
+        if link is None:
+            return
+        self._pinger.remove(link)
+        self._confirmed.discard(address)
+        self._sweep_answered(address)
+        self._survey.forget(address, now)
+        if link.state is not LinkState.UP:
+            self.down.discard(address)
+            self.lossy.discard(address)
+            self._count_lossy()
+            self.has_news = True
+
+    def _link(self, address: int) -> Link:
+        link = self._links.get(address)
+        if link is None:
+            link = self._links[address] = Link(Route(address), self._policy)
+            self._pinger.add(link, self._observe)
+        return link
+
+    def _measure_strictly(self, address: int, now: float) -> Link | None:
+        if address not in self._graph.nodes or address in self.down or address in self.lossy:
+            return None
+        link = self._link(address)
+        link.measure(now, strictly=True)
+        self._pinger.schedule(link)
+        return link
+
+    # -- results -----------------------------------------------------------------------------------
+
+    def _observe(self, link: Link, now: float) -> None:
+        address = link.route.target
+        is_answered = link.answered_at == now
+        if link.state is not self._recorded_state(address):
+            self._record_state(link, now)
+        if is_answered or link.state is LinkState.DOWN:
+            self._sweep_answered(address)
+        if self._survey.is_waiting_for(address):
+            self._survey.link_changed(link, now)
+            self.has_news = self.has_news or not self._survey.is_running
+        if is_answered:
+            if link.state is not LinkState.DOWN:
+                self._confirmed.discard(address)
+            self._listener.link_answered(address, now)
+        elif link.overdue_at <= now and link.state is LinkState.UP and not self.is_sweeping:
+            self._listener.link_overdue(address, now)
+        is_fast = link.round_trip_s < self._policy.retry_s / 2
+        if is_answered and is_fast and self.is_healthy(address):
+            self.forget(address, now)
+
+    def _recorded_state(self, address: int) -> LinkState:
+        if address in self.down:
+            return LinkState.DOWN
+        return LinkState.LOSSY if address in self.lossy else LinkState.UP
+
+    def _record_state(self, link: Link, now: float) -> None:
+        address = link.route.target
+        was_down = address in self.down
+        self.down.discard(address)
+        self.lossy.discard(address)
+        self.has_news = True
+        if link.state is LinkState.DOWN:
+            self.down.add(address)
+            self._sweep_after_failure(link, now)
+        elif link.state is LinkState.LOSSY:
+            self.lossy.add(address)
+            if not self._survey.is_running and now - self._surveyed_at > SURVEY_VALID_S:
+                self._surveyed_at = now
+                self._survey.start(self.neighbors() - self.lossy, now)
+        self._count_lossy()
+        if link.state is not LinkState.UP and address not in self._retests:
+            self._retests.append(address)
+            self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
+        if was_down:
+            self._retest_all(now)
+            self._listener.link_recovered(address, now)
+
+    def _count_lossy(self) -> None:
+        neighbors = len(self._graph.nodes) - 1 - len(self.down)
+        self._policy.clean_answers = clean_answers(len(self.lossy), max(neighbors, len(self.lossy)))
+        if not self.lossy:
+            self._surveyed_at = -math.inf
+
+    def _sweep_after_failure(self, link: Link, now: float) -> None:
+        """Sweep, unless the last sweep saw the same failure, or it is a node's failure."""
+        address = link.route.target
+        is_recent = link.silent_since is not None and link.silent_since > self._swept_at
+        if (
+            is_recent
+            and address in self._graph.nodes
+            and not self._listener.is_accused_by_others(address)
+        ):
+            self.sweep(now)
+
+    def _sweep_answered(self, address: int) -> None:
+        if address in self._sweep_open:
+            self._sweep_open.remove(address)
+            self.has_news = self.has_news or not self.is_sweeping
+
+    def _retest_all(self, now: float) -> None:
+        """Retest the other links that are down, because links also rarely recover alone."""
+        if now - self._all_retested_at > self._retest_interval_s:
+            self._all_retested_at = now
+            for address in sorted(self.down):
+                self.check(address, now)
+
+    # -- time --------------------------------------------------------------------------------------
+
+    def get_timer(self) -> float:
+        """Return when ``handle_timer`` has something to do."""
+        return min(self._sweep_at, self._retest_at)
+
+    def handle_timer(self, now: float) -> None:
+        """Continue the sweep and the retests."""
+        if self._sweep_at <= now:
+            self._continue_sweep(now)
+        if self._retest_at <= now:
+            self._retest(now)
+
+    def _continue_sweep(self, now: float) -> None:
+        self._swept_at = now
+        for _ in range(min(SWEEP_BATCH, len(self._sweep_waiting))):
+            address = self._sweep_waiting.pop()
+            if address in self._graph.nodes and address not in self.down:
+                link = self._link(address)
+                link.check(now, sparingly=True)
+                self._pinger.schedule(link)
+                if link.state is LinkState.UP and not link.is_measuring:
+                    self._sweep_open.add(address)
+        self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
+        self.has_news = self.has_news or not self.is_sweeping
+
+    def _retest(self, now: float) -> None:
+        for _ in range(min(RETEST_BATCH, len(self._retests))):
+            address = self._retests.popleft()
+            if address not in self.down and address not in self.lossy:
+                continue
+            self._retests.append(address)
+            # Half a pause of slack lets a link that is nearly due join this batch.
+            if now - self._links[address].pinged_at > self._retest_interval_s - RETEST_PAUSE_S / 2:
+                self.check(address, now)
+        self._retest_at = now + RETEST_PAUSE_S if self._retests else math.inf

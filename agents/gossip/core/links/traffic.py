@@ -1,0 +1,52 @@
+"""Finds the neighbors that carry pod traffic, and those that receive it and send nothing back."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+# How long a neighbor may stay silent after a packet was sent to it.
+SILENT_S: Final = 0.15
+
+
+class Observation(NamedTuple):
+    """The neighbors that were sent packets since the last observation, and the silent ones."""
+
+    busy: list[int]
+    silent: list[int]
+
+
+@dataclass(slots=True)
+class _Neighbor:
+    sent: int = 0
+    received: int = 0
+    silent_since: float | None = None
+
+
+class TrafficWatch:
+    """Compares the packet counters of one tunnel with their previous values."""
+
+    def __init__(self) -> None:
+        self._neighbors: dict[int, _Neighbor] = {}
+
+    def observe(self, counters: Mapping[int, tuple[int, int]], now: float) -> Observation:
+        """Take the packets sent to and received from each neighbor so far."""
+        found = Observation([], [])
+        known, self._neighbors = self._neighbors, {}
+        for address, (sent, received) in counters.items():
+            neighbor = self._neighbors[address] = known.get(address) or _Neighbor()
+            has_sent = sent != neighbor.sent
+            if has_sent:
+                found.busy.append(address)
+            if received != neighbor.received:
+                neighbor.silent_since = None
+            elif neighbor.silent_since is None:
+                neighbor.silent_since = now if has_sent else None
+            elif now - neighbor.silent_since >= SILENT_S:
+                neighbor.silent_since = None
+                found.silent.append(address)
+            neighbor.sent, neighbor.received = sent, received
+        return found

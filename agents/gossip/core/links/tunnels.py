@@ -1,0 +1,163 @@
+"""Tests the tunnels and the relays that carry pod traffic.
+
+Gossip can pass where pod packets do not: a firewall may drop the tunnel, or a relay may not
+forward.  So pings also travel inside the tunnel, and their acks return the same way.
+
+- If a neighbor receives pod packets and sends none back, it is pinged through its tunnel.  If that
+  fails although ordinary pings succeed, the link has no tunnel.
+- While a relay receives pod packets, the nodes right behind it are pinged through it, in turn.  If
+  that fails although both links are reported as clean, the relay does not forward.
+
+A route that has failed is retested until it works, even when no traffic uses it any more.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.gossip.core.links.link import Link, LinkState, Route
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.link import LinkPolicy
+    from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.pinger import Pinger
+
+# In timeouts of a link.  A tunnel's verdict waits for that on the link itself, and a relay's
+# verdict for the relay's own report on its next link.
+TUNNEL_TOLERANCE: Final = 2.0
+RELAY_TOLERANCE: Final = 4.0
+
+
+class TunnelMonitor:
+    """``has_news`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed."""
+
+    def __init__(
+        self,
+        graph: Graph,
+        pinger: Pinger,
+        policy: LinkPolicy,
+        links: LinkMonitor,
+        *,
+        interval_s: float,
+    ) -> None:
+        self.has_news = False
+        self._graph = graph
+        self._pinger = pinger
+        self._policy = policy
+        self._links = links
+        self._interval_s = interval_s
+        # At most one test of the tunnel and one of the relaying, for each neighbor and IP family.
+        self._tests: dict[Route, Link] = {}
+        self._overdue: set[Route] = set()
+        self._failed: set[Route] = set()
+        # When each neighbor's relaying was last tested in each family, and with which target.
+        self._relay_tested: dict[tuple[int, int], tuple[float, int]] = {}
+        self._retest_at = math.inf
+
+    def without_tunnel(self) -> frozenset[int]:
+        """Return the neighbors that answer pings, but not in the tunnel."""
+        return frozenset(route.via for route in self._failed if route.via == route.target)
+
+    def not_forwarding(self) -> frozenset[int]:
+        """Return the neighbors that do not relay."""
+        return frozenset(route.via for route in self._failed if route.via != route.target)
+
+    def neighbor_is_silent(self, neighbor: int, family: int, now: float) -> None:
+        """Test the way to a neighbor that does not respond to pod packets."""
+        route = Route(neighbor, neighbor, family)
+        if not self._is_meaningful(route):
+            self._links.check(neighbor, now)
+        elif route not in self._tests:
+            self._start(route, TUNNEL_TOLERANCE, now)
+
+    def neighbor_is_busy(self, neighbor: int, family: int, now: float) -> None:
+        """Test the relaying of a neighbor that receives pod packets, if a test is due."""
+        tested_at, last_target = self._relay_tested.get((neighbor, family), (-math.inf, 0))
+        if self._graph.is_full_mesh or now - tested_at < self._interval_s:
+            return
+        if Route(last_target, neighbor, family) in self._tests:
+            return
+        routes = (Route(target, neighbor, family) for target in self._graph.nodes_behind(neighbor))
+        targets = [route.target for route in routes if self._is_meaningful(route)]
+        target = next((each for each in targets if each > last_target), min(targets, default=0))
+        self._relay_tested[neighbor, family] = now, target
+        if target:
+            self._start(Route(target, neighbor, family), RELAY_TOLERANCE, now)
+
+    def drop_meaningless_tests(self) -> None:
+        """End the tests whose failure a broken link or a dead node would explain."""
+        for route in [route for route in self._tests if not self._is_meaningful(route)]:
+            self._end(route)
+        for neighbor, family in list(self._relay_tested):
+            if neighbor not in self._graph.nodes:
+                del self._relay_tested[neighbor, family]
+
+    def _is_meaningful(self, route: Route) -> bool:
+        graph, links = self._graph, self._links
+        if not graph.takes_part(route.target) or route.via not in graph.nodes:
+            return False
+        if route.via in links.down or route.via in links.lossy:
+            return False
+        if route.via == route.target:
+            return True
+        return (
+            graph.is_clean(graph.own, route.via)
+            and graph.is_clean(route.via, route.target)
+            and not graph.is_suspected(route.via)
+            and not graph.is_suspected(route.target)
+        )
+
+    def _is_conclusive(self, route: Route) -> bool:
+        """True if nothing but the tunnel or the relay explains the failure of a test."""
+        return (
+            self._is_meaningful(route)
+            and self._links.is_healthy(route.via)
+            and self._graph.has_tunnel_address(self._graph.own)
+            and self._graph.has_tunnel_address(route.target)
+        )
+
+    def _start(self, route: Route, tolerance: float, now: float) -> None:
+        test = self._tests[route] = Link(route, self._policy, tolerance)
+        test.round_trip_s = self._links.round_trip_s(route.via)
+        self._pinger.add(test, self._observe)
+        test.check(now)
+        self._pinger.schedule(test)
+
+    def _end(self, route: Route) -> None:
+        self._pinger.remove(self._tests.pop(route))
+        self._overdue.discard(route)
+        if route in self._failed:
+            self._failed.remove(route)
+            self.has_news = True
+
+    def _observe(self, test: Link, now: float) -> None:
+        route = test.route
+        if test.answered_at == now:
+            if route in self._overdue and route not in self._failed and route.via == route.target:
+                self._links.measure(route.via, now)
+            self._end(route)
+        elif test.state is not LinkState.DOWN:
+            if test.overdue_at <= now and route not in self._overdue:
+                self._overdue.add(route)
+                self._links.check(route.via, now)
+        elif route not in self._failed:
+            if not self._is_conclusive(route):
+                self._end(route)
+                return
+            self._failed.add(route)
+            self.has_news = True
+            self._retest_at = min(self._retest_at, now + self._interval_s)
+
+    def get_timer(self) -> float:
+        """Return when ``handle_timer`` has something to do."""
+        return self._retest_at
+
+    def handle_timer(self, now: float) -> None:
+        """Retest the routes that have failed."""
+        if self._retest_at <= now:
+            for route in sorted(self._failed):
+                self._tests[route].check(now)
+                self._pinger.schedule(self._tests[route])
+            self._retest_at = now + self._interval_s if self._failed else math.inf
