@@ -77,6 +77,7 @@ nav:
       - faults.md
       - diagnosis.md
       - incidents.md
+      - compare.md
       - lessons.md
   - Test:
       - reach.md
