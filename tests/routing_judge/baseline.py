@@ -28,6 +28,7 @@ TRAFFIC = {
     16: (2.04, 223.9, 4812),
     30: (2.04, 225.0, 8902),
     100: (2.04, 226.2, 29362),
+    300: (2.04, 229.1, 89130),
 }
 # By the number of nodes: the median and the maximum of the seconds until all list a dead node.
 DETECTION_S = {
@@ -37,6 +38,7 @@ DETECTION_S = {
     16: (6.5, 7.9),
     30: (7.4, 8.7),
     100: (9.8, 10.4),
+    300: (11.7, 12.6),
 }
 # The maximum of a sample underestimates what thousands of cases reach.
 DETECTION_MARGIN = 1.15
@@ -121,7 +123,7 @@ def _detection_s(nodes: int, seed: int) -> float:
 
 
 def main() -> None:
-    for nodes, runs in {4: 400, 6: 300, 10: 200, 16: 100, 30: 60, 100: 8, 300: 2}.items():
+    for nodes, runs in {4: 400, 6: 300, 10: 200, 16: 100, 30: 60, 100: 8, 300: 3}.items():
         rows = [_measure(_released_network(nodes, seed)) for seed in range(1 + runs // 30)]
         means = tuple(round(statistics.mean(column), 2) for column in zip(*rows, strict=True))
         times = [_detection_s(nodes, seed) for seed in range(runs)]

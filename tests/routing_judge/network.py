@@ -210,6 +210,7 @@ class Network:
         totals.datagram_bytes += len(data)
         totals.largest_datagram = max(totals.largest_datagram, len(data))
         source, target = host.number, datagram.ip - FIRST_IP
+        # Version 0.3.0, the baseline, has no tunnel probes.
         if via := getattr(datagram, "via", 0):
             arrive = functools.partial(self.later, LATENCY_S, self._receive, source, target, data)
             self._tunnel(host, via - FIRST_IP, target, arrive, is_counted=False)
