@@ -41,7 +41,6 @@ class Gossip(Network):
     families: ClassVar[tuple[int, ...]] = (4, 6)
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
-    intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
     protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
     scenario = Path(__file__).with_name("scenario.yaml")
