@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
+from podwire.agents.gossip.core.links.report import NO_PROBLEMS, LinkProblem, parse_report
+from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.network import GOSSIP
 from podwire.emulator.base.silence import format_left
+from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip
 
@@ -18,6 +20,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.emulator.host.control.node_state import Session
 
+T = TypeVar("T")
+
 # serf's words for the states of members.
 STATES: Final = {
     MemberState.ALIVE: "alive",
@@ -25,15 +29,18 @@ STATES: Final = {
     MemberState.DEAD: "failed",
     MemberState.LEFT: "left",
 }
+_LINK_PROBLEMS: Final = {
+    LinkProblem.DOWN: "no response on the direct link",
+    LinkProblem.LOSSY: "the direct link loses packets",
+    LinkProblem.NO_TUNNEL: "the direct link drops the tunnel's packets",
+}
+# A line of the status names this many nodes; more with the same first relay share a line.
+MAX_NAMES: Final = 3
 
 
 def detours(membership: Membership) -> Mapping[str, str]:
-    """Return the nodes with a broken link, and the nodes that forward their packets."""
-    return {
-        name: helper
-        for name, helper in membership.helpers.items()
-        if (record := membership.member(helper)) is not None and NodeTags.are_in(record.meta)
-    }
+    """Map each node that is not reached directly to the first relay on the path to it."""
+    return membership.next_hops
 
 
 def member_sessions(
@@ -54,14 +61,14 @@ def member_sessions(
 def _session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:
     """Return the state of a member at the address ``ip`` as a session."""
     suspected = membership.suspicion(member.name)
-    helper = membership.helpers.get(member.name)
+    relay = membership.next_hops.get(member.name)
     return session(
         GOSSIP,
         "gossip",
         format_ip(ip),
         STATES[member.state],
         up=member.state is MemberState.ALIVE,
-        error=f"no response on the direct link; {helper} reaches it" if helper else "",
+        error=f"{_why_avoided(membership, member.name)}; {relay} relays" if relay else "",
         timer=("suspicion timeout", suspected.until - now) if suspected else ("", 0.0),
         silent_for_s=now - suspected.since if suspected else 0.0,
     )
@@ -83,17 +90,51 @@ def member_faults(membership: Membership) -> list[str]:
 
 
 def path_faults(membership: Membership) -> list[str]:
-    """Report the members that do not respond on the direct link."""
-    faults, forwarded = [], detours(membership)
-    for name, helper in sorted(membership.helpers.items()):
-        if name in forwarded:
-            faults.append(f"{name} is reachable through {helper}: no response on the direct link")
+    """Report the detours, and the problems of the links and relays that have none."""
+    faults = []
+    for relay, names in _grouped(membership.next_hops).items():
+        if len(names) > MAX_NAMES:
+            faults.append(f"{listed(names, MAX_NAMES)} are reachable with {relay} as first relay")
         else:
-            faults.append(
-                f"{name} is unreachable: no response on the direct link; only {helper} "
-                "reaches it, and does not forward packets"
-            )
+            faults += (_detour(membership, name) for name in names)
+    without_detour = {
+        name: problem
+        for name, problem in membership.link_problems.items()
+        if name not in membership.next_hops
+    }
+    for problem, names in _grouped(without_detour).items():
+        if problem is LinkProblem.NO_FORWARDING:
+            faults.append(f"packets are not forwarded by {listed(names, MAX_NAMES)}")
+        else:
+            faults.append(f"no detour to {listed(names, MAX_NAMES)}: {_LINK_PROBLEMS[problem]}")
     return faults
+
+
+def _grouped(values: Mapping[str, T]) -> dict[T, list[str]]:
+    """Return the names that have each value, node-2 before node-10."""
+    groups: dict[T, list[str]] = {}
+    for name in sorted(values, key=lambda name: (len(name), name)):
+        groups.setdefault(values[name], []).append(name)
+    return groups
+
+
+def _detour(membership: Membership, name: str) -> str:
+    relays = listed(membership.path_to(name))
+    return f"{name} is reachable through {relays}: {_why_avoided(membership, name)}"
+
+
+def _why_avoided(membership: Membership, name: str) -> str:
+    """Return the problem of the direct link to a node, whichever end reports it."""
+    own, peer = membership.own, membership.member(name)
+    for reporter, other in ((own, peer), (peer, own)) if peer else ():
+        report = parse_report(reporter.meta) or NO_PROBLEMS
+        if other.ip in report.down:
+            return _LINK_PROBLEMS[LinkProblem.DOWN]
+        if other.ip in report.lossy:
+            return _LINK_PROBLEMS[LinkProblem.LOSSY]
+        if other.ip in report.no_tunnel:
+            return _LINK_PROBLEMS[LinkProblem.NO_TUNNEL]
+    return "the direct link is broken"
 
 
 def state_change(membership: Membership, name: str, accuser: str) -> str:
@@ -108,10 +149,15 @@ def state_change(membership: Membership, name: str, accuser: str) -> str:
     return text
 
 
-def path_change(membership: Membership, name: str, helper: str) -> str:
-    """Return the log's details on a member that is now reached directly or by ``helper``."""
-    if not helper:
-        return f"{name} is reachable directly"
-    if name in detours(membership):
-        return f"{name} is reachable through {helper}; the direct link is broken"
-    return f"{name} is unreachable from all nodes; only {helper} reaches it"
+def path_change(membership: Membership, name: str, relay: str) -> str:
+    """Return the log's details on a member whose first relay is now ``relay``, or none."""
+    if relay:
+        relays = listed(membership.path_to(name)) or relay
+        return f"{name} is reachable through {relays}; {_why_avoided(membership, name)}"
+    member = membership.member(name)
+    if member is None or member.state in GONE:
+        return f"{name} has no path"
+    problem = membership.link_problems.get(name)
+    if problem is not None and problem in _LINK_PROBLEMS:
+        return f"no detour to {name}: {_LINK_PROBLEMS[problem]}"
+    return f"{name} is reachable directly"
