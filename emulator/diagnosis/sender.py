@@ -36,6 +36,8 @@ T = TypeVar("T")
 MAX_MACHINES_TRACED_FIRST: Final = 8
 # Each further machine repeats the probes, so up to this many routers take part from the start.
 MAX_ROUTERS_TRACED_FIRST: Final = 24
+# For the same reason, a machine that a probe reaches brings in up to this many relays.
+MAX_RELAYS_TRACED_AHEAD: Final = 64
 
 
 class Sender:
@@ -154,7 +156,9 @@ class Sender:
 
     async def _widen(self, found: Sequence[Probed]) -> bool:
         """Include the machines on which steps may be missing; True if there are any."""
+        known = set(self.nodes)
         if await self.include(step["next_hop"] for each in found for step in each.exchange.steps):
+            await self._include_relays([name for name in self.nodes if name not in known])
             return True
         lost = [each.exchange.steps for each in found if each.exchange.result == "timeout"]
         vanished = [steps for steps in lost if not is_dropped(steps)]
@@ -167,6 +171,16 @@ class Sender:
             return True
         # Only a broadcast or a changed MAC address can have reached any machine.
         return len(receivers) < len(macs) and await self.include(self._machines)
+
+    async def _include_relays(self, names: list[str]) -> None:
+        """Include the relays that these machines use, and then the relays of those."""
+        limit = len(self.nodes) + MAX_RELAYS_TRACED_AHEAD
+        waiting = [name for name in names if name not in self.routers]
+        while waiting and len(self.nodes) < limit:
+            state = await self.nodes[waiting.pop(0)].inspect(brief=True)
+            relays = sorted(set(state["detours"].values()) - self.nodes.keys())
+            await self.include(relays[: limit - len(self.nodes)])
+            waiting += (name for name in relays if name in self.nodes)
 
     async def record(
         self, plans: Sequence[PlannedProbe], timeout_s: float, send: Callable[[], Awaitable[T]]

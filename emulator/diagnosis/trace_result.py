@@ -11,7 +11,7 @@ from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.journey import relays_of, with_port
-from podwire.emulator.diagnosis.core.path import duration, short_path
+from podwire.emulator.diagnosis.core.path import duration, route_text, short_path
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Mapping, Sequence
@@ -214,7 +214,9 @@ def _with_relays(stages: Sequence[Stage], routers: Container[str]) -> Iterator[S
         if own[0]["node"] not in relays or own[0]["direction"] != "request" or not following:
             yield from own
             continue
-        routes = [each["summary"] for each in own if each["kind"] == "route"]
+        routes = [
+            route_text(each["route"]) for each in own if each["kind"] == "route" and each["route"]
+        ]
         summary = ": ".join((f"forwards it to {following[0]['node']}", *routes[:1]))
         yield from (each for each in own if each["kind"] not in ("route", "tunnel"))
         yield {**own[-1], "kind": "relay", "summary": summary}
