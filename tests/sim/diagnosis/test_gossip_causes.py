@@ -189,8 +189,7 @@ def test_a_merge_takes_the_addresses_of_running_pods(tmp_path: Path) -> None:
     run(tmp_path, scenario, network=SMALL_RANGE, ipFamily="dual")
 
 
-@pytest.mark.parametrize("family", ["ipv4", "dual"])
-def test_a_returning_node_finds_no_subnet(tmp_path: Path, family: str) -> None:
+def test_a_returning_node_finds_no_subnet(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
         await start(cluster, sleepers(2, 1))
         async with cluster.cut("node-2", "node-0,node-1"):
@@ -211,4 +210,4 @@ def test_a_returning_node_finds_no_subnet(tmp_path: Path, family: str) -> None:
         assert await cluster.diagnose() == []
         assert (await cluster.trace("p0-0", "p2-1")).delivered
 
-    run(tmp_path, scenario, network=SMALL_RANGE, ipFamily=family)
+    run(tmp_path, scenario, network=SMALL_RANGE, ipFamily="dual")

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 _NO_FORWARDING: Final = "no-forwarding"
 _NO_TUNNEL: Final = "no-tunnel"
+_SHOW_SETTINGS: Final = ("sh", "-c", "iptables-save -c; ip route")
 
 
 class _Report(NamedTuple):
@@ -108,14 +109,16 @@ def _obstacles(reports: Sequence[_Report], evidence: Evidence) -> Iterator[Obsta
 
 
 def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
-    node, peer, problem = reports[0]
     links = _links(reports)
-    if problem == _NO_FORWARDING:
-        node, peer, so = peer, node, "the pods' packets avoid such a relay"
-        remedy = f"Check IP forwarding and the firewall: {on_node(node, ['iptables-save -c'])}"
+    # The subject stays the same when the other end reports the link too.
+    node, peer = links[0]
+    if reports[0].problem == _NO_FORWARDING:
+        node, peer = min((each.peer, each.node) for each in reports)
+        so = "detours avoid it if they can"
+        remedy = f"Check the relay's firewall and routes: {on_node(node, [_SHOW_SETTINGS])}"
     else:
         so = _consequence(links, evidence)
-        commands = " && ".join(on_node(end, ["iptables-save -c"]) for end in (node, peer))
+        commands = " && ".join(on_node(end, [_SHOW_SETTINGS]) for end in (node, peer))
         remedy = (
             "If the link was just repaired, wait until it is probed again; otherwise check the "
             f"firewalls and routes of both ends: {commands}"
