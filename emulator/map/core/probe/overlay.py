@@ -35,6 +35,8 @@ _NOTE_SHAPES: Final = ((42, 5), (64, 3), (64, 2), (100, 2), (110, 1), (60, 1))
 _NOTE_REACHES: Final = (300, 900)
 # A longer path numbers only the first stage on each machine, the last, the current and drops.
 MAX_BADGES: Final = 12
+# A path through more machines than that numbers this many at each of its ends.
+_BADGES_AT_ENDS: Final = 3
 _LINE_HEIGHT: Final = 16
 
 
@@ -88,11 +90,13 @@ def _numbered(path: ProbePath, drawn: list[int], step: int | None) -> list[int]:
     for index in drawn:
         leg = path.legs[index]
         firsts.setdefault("" if leg.is_back else leg.service or leg.stops[-1].machine, index)
+    marked = list(firsts.values())
+    if len(marked) > MAX_BADGES:
+        # The numbers of so many relays would be pushed away from their machines.
+        marked = marked[:_BADGES_AT_ENDS] + marked[-_BADGES_AT_ENDS:]
     last = [index for index in drawn if not path.legs[index].is_back][-1:]
     drops = (index for index in drawn if path.legs[index].dropped)
-    return [
-        *dict.fromkeys((*firsts.values(), *last, *drops, *(each for each in drawn if each == step)))
-    ]
+    return [*dict.fromkeys((*marked, *last, *drops, *(each for each in drawn if each == step)))]
 
 
 def _beside(anchor: Box, radius: float, space: Space) -> Point:
