@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import json
 import re
@@ -127,14 +128,8 @@ def faults(replay: Replay) -> list[float]:
     return [event["t"] for event in replay.find("links") if not event.get("routine")]
 
 
-@pytest.mark.parametrize(
-    ("network", "nodes"),
-    [("gossip", 3), ("gossip", 8), ("gossip", 30), ("weave", 4), ("calico", 3)],
-)
-async def test_the_ring_is_legible_throughout_an_incident(
-    page: Page, network: str, nodes: int
-) -> None:
-    await show(page, recording(network, nodes).lines)
+async def violations_throughout(page: Page, nodes: int) -> list[str]:
+    """Check the geometry at a sample of the events, from changing points of view."""
     found = await page.evaluate(f"""(() => {{
       const stops = player.history.stops("protocol");
       const sample = stops.filter((_, index) => index % Math.ceil(stops.length / 24) === 0);
@@ -144,9 +139,20 @@ async def test_the_ring_is_legible_throughout_an_incident(
         return ({VIOLATIONS})();
       }});
     }})()""")
-    assert len(await values(page, ".ring-area .member")) == nodes
     assert len(found) > 5
-    assert [each for moment in found for each in moment] == []
+    return [each for moment in found for each in moment]
+
+
+@pytest.mark.parametrize(
+    ("network", "nodes"),
+    [("gossip", 3), ("gossip", 8), ("gossip", 30), ("weave", 4), ("calico", 3)],
+)
+async def test_the_ring_is_legible_throughout_an_incident(
+    page: Page, network: str, nodes: int
+) -> None:
+    await show(page, recording(network, nodes).lines)
+    assert await violations_throughout(page, nodes) == []
+    assert len(await values(page, ".ring-area .member")) == nodes
 
 
 async def test_the_legibility_check_finds_violations(page: Page, gossip: Replay) -> None:
@@ -194,8 +200,12 @@ async def test_a_missed_ack_shows_the_indirect_probes_and_then_one_detour(
     shown = await hops(page, ".notable[data-label=ping-req]")
     assert shown == [[prober, each["peer"]] for each in requests]
     assert len(shown) == 3
+    await page.shows("Packets from node-0 to node-7 are routed into a cut link.")
 
     time = faults(gossip)[1] - 0.1
+    await seek(page, time)
+    [headline] = await values(page, ".headline")
+    assert re.fullmatch(r"node-[07] advertises that its link to node-[07] is down", headline)
     await seek(page, time, "machine/node-0")
     relay = gossip.at(time).via("node-0", "node-7")
     assert await hops(page, ".detours > ") == [["node-0", relay, "node-7"]]
@@ -265,21 +275,44 @@ async def test_a_refutation_before_the_first_report_is_listed_and_counted(
     assert re.search(r"suspects node-2.*3 of 3 know(?s:.*)node-2 hears .*4 of 4 know", entries)
 
 
-async def test_a_chain_keeps_repeated_suspicions_and_shows_where_packets_are_lost(
-    page: Page,
-) -> None:
+async def test_repeated_suspicions_stay_in_the_log(page: Page) -> None:
     async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        async with cluster.cut("node-0", "node-2,node-3"), cluster.cut("node-1", "node-3"):
-            await replay.until(lambda: len(replay.find("note", node="node-3", label="refuted")) > 3)
+        for _ in range(3):
+            async with cluster.hang("node-3"):
+                await replay.until(lambda: replay.belief("node-0", "node-3") == "suspect")
+            await replay.until(lambda: replay.belief("node-0", "node-3") == "alive")
+            await asyncio.sleep(2)
 
-    replay = record(scenario, network="gossip", nodes=4)
-    entries = await entries_at_end(page, replay)
+    entries = await entries_at_end(page, record(scenario, network="gossip", nodes=4))
     found = [
         each for entry in entries for each in re.findall("suspects node-3|node-3 hears", entry)
     ]
-    assert found[:6] == ["suspects node-3", "node-3 hears"] * 3
-    await seek(page, faults(replay)[-1] - 0.5)
-    await page.shows("Packets from node-0 to node-3 are routed into a cut link.")
+    assert found == ["suspects node-3", "node-3 hears"] * 3
+
+
+async def test_a_line_shows_its_remaining_links_and_the_longest_detour(page: Page) -> None:
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        async with contextlib.AsyncExitStack() as cuts:
+            for index, name in enumerate(replay.ring[:-2]):
+                await cuts.enter_async_context(
+                    cluster.cut(name, ",".join(replay.ring[index + 2 :]))
+                )
+            await asyncio.sleep(20)
+
+    replay = record(scenario, network="gossip", nodes=8)
+    await show(page, replay.lines)
+    assert await violations_throughout(page, 8) == []
+
+    await seek(page, faults(replay)[-1] - 1)
+    assert await hops(page, ".detours > ") == [replay.ring]
+    assert len(await values(page, ".ring-area .relay")) == 6
+    assert "node-0 ↔ node-7 via 6 relays" in await values(page, ".tag-box")
+    assert await values(page, ".ring-area .faults *", "classList[1]") == ["intact"] * 7
+    assert await values(page, ".ring-summary li") == ["21 of 28 links cut", "20 more detours"]
+    await page.shows(f"Packets take a detour: {' ↔ '.join(replay.ring)}.")
+    routes = [each for each in await values(page, ".entries li") if "sends packets" in each]
+    assert 1 <= len(routes) <= 5
+    assert "more route changes" in " ".join(routes)
 
 
 async def test_weave_explains_a_detour_with_the_error_of_the_connection(page: Page) -> None:

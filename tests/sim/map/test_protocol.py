@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import re
 from collections import Counter
 from itertools import permutations
 
@@ -41,7 +42,7 @@ def is_healthy(replay, state):
     return all((replay.belief(a, b), replay.via(a, b)) == (state, b) for a, b in pairs)
 
 
-def test_a_cut_link_shows_the_indirect_probe_and_the_detour_that_packets_take():
+def test_a_cut_link_shows_the_indirect_probe_the_link_update_and_the_detour():
     async def scenario(cluster):
         async with watching(cluster) as replay:
             assert is_healthy(replay, "alive")
@@ -51,23 +52,70 @@ def test_a_cut_link_shows_the_indirect_probe_and_the_detour_that_packets_take():
                 address = (await cluster.topology()).by_name[relay].nic.addresses[0].ip
                 routes = await sh(cluster, "node-0", "ip route")
                 assert routes.count(f" via {format_ip(address)} ") == 2
-                told = iter(each.get("text") for each in replay.events)
+                await asyncio.sleep(1)
+                # Either end can be the first to miss an ack.
+                passed_on = replay.find("sent", label="ack", tone="good")[0]
+                helper, prober = passed_on["node"], passed_on["peer"]
+                [silent] = {"node-0", "node-2"} - {prober}
+                texts = iter(each.get("text") for each in replay.events)
                 assert all(
-                    text in told
+                    text in texts
                     for text in (
                         "Injected: node-0 ↔ node-2 is cut",
-                        "node-0 got no ack from node-2 in time",
-                        f"node-0 asks {relay} to ping node-2",
-                        f"{relay} pings node-2 for node-0",
-                        f"{relay} passes the ack of node-2 on to node-0",
-                        f"node-0 sends packets for node-2 through {relay}",
+                        f"{prober} got no ack from {silent} in time",
+                        f"{prober} asks {helper} to ping {silent}",
+                        f"{helper} pings {silent} for {prober}",
+                        f"{helper} passes the ack of {silent} on to {prober}",
+                        f"{prober} advertises that its link to {silent} is down",
+                        f"{prober} sends packets for {silent} through {relay}",
                     )
                 )
-                await asyncio.sleep(5)
-                notes = replay.find("note", node="node-0", label="missed")
-                assert [each.get("routine") for each in notes[:3]] == [None, True, True]
+                [note] = replay.find("note", node="node-0", label="link update")
+                assert note["update"] == "node-0 has 1 faulty link (incarnation 2)"
+                learned = replay.find("belief", update=note["update"])
+                assert len(learned) == 4
+                assert all(each["source"] for each in learned)
             await replay.until(lambda: is_healthy(replay, "alive"))
+            assert replay.find("note", text="node-0 advertises that all its links work again")
             assert not replay.find("belief", state="suspect")
+
+    run(scenario)
+
+
+def test_a_route_names_all_its_relays_also_when_only_a_later_one_changes():
+    def route(replay):
+        return replay.newest["route", "node-0", "node-4"]["text"].partition(" node-4 ")[2]
+
+    async def scenario(cluster):
+        async with (
+            watching(cluster) as replay,
+            cluster.cut("node-0", "node-2,node-3,node-4"),
+            cluster.cut("node-1", "node-4"),
+        ):
+            await replay.until(lambda: route(replay) == "through node-1 and node-2")
+            text = "node-0 advertises that its links to node-2, node-3 and node-4 are down"
+            await replay.until(lambda: replay.find("note", text=text))
+            async with cluster.cut("node-2", "node-4"):
+                await replay.until(lambda: route(replay) == "through node-1 and node-3")
+
+    run(scenario)
+
+
+def test_the_link_tests_of_a_lossy_link_are_sampled_and_routine():
+    async def scenario(cluster):
+        async with watching(cluster) as replay, cluster.impair("node-0", "node-2", loss=30):
+            await replay.until(lambda: replay.via("node-0", "node-2") != "node-2")
+            await asyncio.sleep(1)
+        texts = [each["text"] for each in replay.find("note", label="link update")]
+        assert re.fullmatch(r"node-[02] advertises that its link to node-[02] is lossy", texts[0])
+        assert {each.get("routine") for each in replay.find("sent", label="link test")} == {True}
+        assert not replay.find("dropped")
+        # A sample of only one end would show messages as lost on healthy links.
+        for node, peer in permutations(("node-0", "node-1", "node-3", "node-4"), 2):
+            sent = replay.find("sent", node=node, peer=peer, label="link test")
+            assert len(sent) == len(
+                replay.find("received", node=peer, peer=node, label="link test")
+            )
 
     run(scenario)
 
