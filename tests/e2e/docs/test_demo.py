@@ -48,14 +48,15 @@ async def test_the_gossip_scenario_prints_the_events_of_the_daemons(podwire: Pod
     assert {*re.findall(r"\d s  (node-\d (?:suspects|declares) .*)", out)} <= texts
     scenario = (
         r"learns from node-\d that node-7 is alive",
-        r"node-0 sends packets for node-4 through node-",
-        r"wire +node-0 → node-[^4] ",
-        r"suspects node-3: no ack, directly or through node-",
-        r"declares node-3 failed",
+        r"node-[04] advertises that its link to node-[04] is down",
+        r"reach the other half through node-2 and node-6",
+        r"wire +node-0 → node-2 .*relay +node-2 .*relay +node-6 ",
+        r"All packets take the direct path",
+        r"suspects node-3",
         r"node-[0-2] (declares node-[4-7] failed|learns from node-[0-2] that node-[4-7] has)",
         r"refutes that",
         r"wire +node-0 → node-4 ",
-        r"✓ 8 steps passed",
+        r"✓ 9 steps passed",
     )
     assert re.search(".*".join(scenario), out, re.S | re.M), out
     assert_commands_can_be_pasted(out, podwire.name)
