@@ -5,8 +5,9 @@ scenario: |
 concept: |
   This pod network has no central list of routes. Each node runs a serf agent that
   announces its pod subnet by gossip and regularly probes a random member. If a probe
-  gets no response, the agent asks other members to try. If they fail too, the member
-  is suspected, then declared failed, and its routes are removed.
+  gets no response, the agent asks other members to try. If they succeed, only a link
+  is broken, and all nodes route around it. If they fail too, the member is suspected,
+  then declared failed, and its routes are removed.
 question: Why do the others consider node-1 failed? Bring it back into the group.
 look: |
   kubectl get nodes
@@ -89,8 +90,8 @@ hints:
     podwire exec node-1 -- iptables -vnL
 - |
   Gossip needs UDP for probes and TCP to exchange the full state, in both directions.
-  Agents retry failed members only occasionally. After the repair, save the wait:
-    podwire exec node-1 -- serf join 172.17.4.201
+  Agents keep pinging failed members, so node-1 returns within seconds of the repair:
+    podwire exec node-0 -- serf members
 - |
   Let Podwire follow a packet and examine the cluster:
     podwire trace client 10.3.0.80:80
@@ -100,15 +101,13 @@ solution:
   run: iptables -I LEGACY-APP -p udp --dport 7946 -j ACCEPT
 - node: node-1
   run: iptables -I LEGACY-APP -p tcp --dport 7946 -j ACCEPT
-- node: node-1
-  run: serf join 172.17.4.201
 shortcuts:
 # Static routes replace the announced ones.
 - - node: node-0
     run: ip route add $(kubectl get pod web -o jsonpath='{.status.podIP}') via 172.17.4.202
   - node: node-1
     run: ip route add $(kubectl get pod client -o jsonpath='{.status.podIP}') via 172.17.4.201
-# Only TCP is open: the fallback probes keep node-1 alive.
+# Only TCP is open: the state exchange works, but every link to node-1 counts as down.
 - - node: node-1
     run: |
       iptables -I LEGACY-APP -p tcp --dport 7946 -j ACCEPT

@@ -132,7 +132,6 @@ async def solve_gossip(page: Page) -> None:
     for protocol in ("udp", "tcp"):
         rule = f"LEGACY-APP -p {protocol} --dport 7946 -j ACCEPT"
         assert (await run(page, f"podwire exec node-1 -- iptables -I {rule}"))[0] == 0
-    await run(page, "podwire exec node-1 -- serf join 172.17.4.201")
     await press_on_map(page, "#views [data-view=cluster]")
     assert await check(page) == "solved"
     await on_map(page, HEALTHY)
