@@ -52,6 +52,10 @@ class Host(NodeState):
         """Note the new state or tags of a member."""
         number = number_of(record.name)
         self.known.add(number)
+        if record.state is MemberState.SUSPECT:
+            self.suspected.add(number)
+        else:
+            self.suspected.discard(number)
         is_gone = record.state in GONE
         if is_gone:
             self.failed.add(number)

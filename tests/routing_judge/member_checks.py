@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 # Lifeguard's timeout is shortest once this many members have suspected a node.
 MIN_ACCUSERS = 3
+# A step is extended by at most this time, about Lifeguard's longest timeout.
+SUSPICION_WATCH_S = 40.0
 
 
 class MemberChecks:
@@ -39,8 +41,14 @@ class MemberChecks:
 
     @property
     def is_waiting(self) -> bool:
-        """True while a running node has not detected a death of this step."""
-        return bool(self._undetected)
+        """True while a death is undetected, or a suspicion may still become a false failure."""
+        if self._undetected:
+            return True
+        return self._network.now < self._deadlines.earliest_end + SUSPICION_WATCH_S and any(
+            self._is_trusted(observer, node)
+            for observer in self._graph.running
+            for node in self._network.hosts[observer].suspected
+        )
 
     def begin(self, step: Step) -> None:
         """Update the expectations for a step that was just applied."""

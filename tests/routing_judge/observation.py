@@ -27,6 +27,8 @@ class NodeState:
         # The nodes in its member list, and those of them that have failed or left.
         self.known: set[int] = set()
         self.failed: set[int] = set()
+        # Only the pure core shows suspicions.
+        self.suspected: set[int] = set()
         # The first hop to each node that has a route, and how often that table has changed.
         self.routes: dict[int, int] = {}
         self.route_changes = 0
