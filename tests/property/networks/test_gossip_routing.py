@@ -1,0 +1,119 @@
+"""Gossip routing on generated graphs, and proof that its judge detects each kind of defect.
+
+``make routing-judge`` runs many more seeds.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.agents.gossip.core.membership import PORT, Membership
+from podwire.agents.gossip.core.outbox import Datagram
+from podwire.agents.gossip.core.settings import GossipSettings
+from tests.routing_judge.cases import THEMES, case_of
+from tests.routing_judge.changes import Case, Change, Flow, Kind, Step
+from tests.routing_judge.families import FAMILIES
+from tests.routing_judge.graph import both_ways
+from tests.routing_judge.host import FIRST_IP
+from tests.routing_judge.report import describe
+from tests.routing_judge.runner import run_case
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+CUT = Change(Kind.CUT, links=both_ways([(0, 1)]))
+LOSS = Change(Kind.LOSS, links=both_ways([(0, 1)]), value=0.2)
+TUNNEL_DROP = Change(Kind.DROP_TUNNEL, links=((1, 0),))
+
+
+def assert_passes(seed: int, nodes: int, family: str, theme: str) -> None:
+    result = run_case(case_of(seed, nodes, family, theme))
+    options = f" --nodes {nodes} --family {family} --theme {theme}"
+    assert not result.failures, describe(result, options, with_log=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "family"), list(enumerate(FAMILIES)))
+def test_each_family_of_graphs_recovers_from_cuts(seed: int, family: str) -> None:
+    assert_passes(seed, 6, family, "links")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "theme"), list(enumerate(THEMES)))
+def test_each_kind_of_change_meets_its_criteria(seed: int, theme: str) -> None:
+    assert_passes(seed, 5, "mesh", theme)
+
+
+def violated(*changes: Change, theme: str = "", **options: Any) -> set[str]:
+    """Return the criteria that four nodes violate, with echoes between the first two."""
+    steps = (Step(flows=(Flow(0, 1),)), *(Step((change,)) for change in changes))
+    return run_case(Case(0, 4, steps, theme=theme), **options).criteria
+
+
+@pytest.mark.parametrize(
+    ("change", "criterion"),
+    [
+        (CUT, "undelivered"),
+        (TUNNEL_DROP, "undelivered"),
+        (LOSS, "lossy-path"),
+    ],
+    ids=str,
+)
+def test_the_judge_fails_plain_memberlist(change: Change, criterion: str) -> None:
+    assert criterion in violated(change, settings=GossipSettings(extensions=False))
+
+
+def test_the_judge_finds_the_false_failures_of_plain_memberlist_in_a_line() -> None:
+    result = run_case(case_of(0, 10, "line", "links"), settings=GossipSettings(extensions=False))
+    assert {"false-failure", "still-failed"} <= result.criteria
+
+
+def with_fixed_routes(routes: Mapping[int, Mapping[int, int]]) -> type[Membership]:
+    """Return a class of members with these first hops, by node and destination."""
+
+    class FixedRoutes(Membership):
+        @property
+        def next_hops(self) -> Mapping[str, str]:
+            hops = routes.get(self.own.ip - FIRST_IP, {})
+            return {f"node-{target}": f"node-{hop}" for target, hop in hops.items()}
+
+    return FixedRoutes
+
+
+@pytest.mark.parametrize(
+    ("routes", "criterion"),
+    [
+        ({0: {1: 2}, 2: {1: 0}}, "loop"),
+        ({0: {1: 2}, 1: {0: 2}}, "not-shortest"),
+        ({1: {0: 3}}, "asymmetric"),
+    ],
+)
+def test_the_judge_fails_wrong_routes(routes: dict[int, dict[int, int]], criterion: str) -> None:
+    assert violated(member_class=with_fixed_routes(routes)) == {criterion}
+
+
+def test_the_judge_fails_detours_under_uniform_loss() -> None:
+    steps = (Step((Change(Kind.UNIFORM_LOSS, value=0.05),), (Flow(0, 1),)),)
+    members = with_fixed_routes({0: {1: 2}, 1: {0: 2}})
+    assert run_case(Case(0, 4, steps), member_class=members).criteria == {"uniform-loss"}
+
+
+def test_the_judge_fails_a_slow_failure_detector() -> None:
+    settings = GossipSettings(suspicion_multiplier=8)
+    assert "slow-detection" in violated(Change(Kind.DEATH, (3,)), settings=settings)
+
+
+def test_the_judge_fails_more_control_traffic() -> None:
+    settings = GossipSettings(probe_interval_s=0.8)
+    assert violated(theme="healthy", settings=settings) == {"overhead"}
+
+
+def test_the_judge_fails_a_large_datagram() -> None:
+    class Oversized(Membership):
+        def datagrams_to_send(self) -> list[Datagram]:
+            datagrams = super().datagrams_to_send()
+            return [*datagrams, *(Datagram(bytes(1401), each.ip, PORT) for each in datagrams)]
+
+    assert violated(member_class=Oversized) == {"size"}
