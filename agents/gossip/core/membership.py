@@ -143,6 +143,7 @@ class Membership:
             sending=self,
             first_at=probe_at,
         )
+        self._time = RunningTime(now)
         self._router: Router | None = None
         if routes and settings.extensions:
             self._router = self._selection.links = Router(
@@ -151,11 +152,10 @@ class Membership:
                 settings,
                 outbox=self._outbox,
                 exchange_state=lambda ip, port, now: self._sync(ip, port, now, join=False),
-                health=self._health,
+                time=self._time,
                 events=self._events,
                 rng=rng,
             )
-        self._time = RunningTime(now)
         # What of it has not changed the health yet.
         self._missed_s = 0.0
         self._gossip_at = now
@@ -346,6 +346,8 @@ class Membership:
                 if self._router is not None:
                     self._router.contest_if_failed(message, ip)
             case Suspect():
+                if self._router is not None:
+                    self._router.correct_if_outdated(message, ip)
                 is_new = self._settings.extensions and self._is_alive(message.node)
                 self._table.suspect(message, now)
                 if is_new and self._rng.random() * self._size < CONFIRMING:

@@ -243,13 +243,10 @@ class Prober:
     def _fail(self, seq: int, now: float) -> None:
         probe = self._probes.pop(seq)
         member, links = probe.member, self._selection.links
-        if probe.helpers:
-            # A broken link to a helper explains its missing nack.
-            expected = sum(links.is_healthy(helper) for helper in probe.helpers)
-            self._health.worsen(max(0, expected - probe.nacks))
-        elif links.is_healthy(member):
-            self._health.worsen(1)
         if probe.in_turn:
+            # A broken link explains a missing nack.
+            asked = probe.helpers or [member]
+            self._health.worsen(max(0, sum(map(links.is_healthy, asked)) - probe.nacks))
             self._next_at = now
         if member.name in self._table.claims:
             self._table.not_found(member.name, now)

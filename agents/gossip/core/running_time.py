@@ -15,6 +15,9 @@ STALL_S: Final = 0.1
 READING_S: Final = 0.05
 # A timer is due although the sums of its time differ in the last digit.
 ROUNDING_S: Final = 1e-6
+# Recent stalls add up to at most this, and count half after this much running time.
+MAX_RECENT_STALLS_S: Final = 2.0
+STALL_HALF_LIFE_S: Final = 4.0
 
 
 class RunningTime:
@@ -24,6 +27,13 @@ class RunningTime:
         self.missed_s = 0.0
         self._last = now
         self._timer = math.inf
+        self._stalls_s = 0.0
+        self._stalled_at = now
+
+    @property
+    def recent_stalls_s(self) -> float:
+        """How much time the process has missed lately, which shows how busy its host is."""
+        return self._stalls_s * math.pow(0.5, (self._last - self._stalled_at) / STALL_HALF_LIFE_S)
 
     @property
     def last(self) -> float:
@@ -38,6 +48,9 @@ class RunningTime:
             self.missed_s = now - time
         if time - self._timer > STALL_S:
             # Shortly before the timer that should have woken the process.
+            stall_s = time - max(self._last, self._timer)
+            self._stalls_s = min(MAX_RECENT_STALLS_S, self.recent_stalls_s + stall_s)
+            self._stalled_at = self._last
             time = max(self._last, self._timer - READING_S)
             self.missed_s = now - time
         elif self._timer - time < ROUNDING_S:

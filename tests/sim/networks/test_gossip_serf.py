@@ -116,7 +116,7 @@ def test_a_query_is_acknowledged_by_the_members_it_selects(
     query = Query(5, 7, OUTSIDE, 7946, "real", filters, WANTS_ACK, 0, 10**9, "_serf_ping")
     for _ in range(2):
         member.receive_datagram(emit_message(User(emit_serf(query))), OUTSIDE, 7946, now=0.0)
-    packets = [parse_packet(data) for data, ip, _ in member.datagrams_to_send() if ip == OUTSIDE]
+    packets = [parse_packet(data) for data, ip, *_ in member.datagrams_to_send() if ip == OUTSIDE]
     # Broadcasts are piggybacked on the response.
     answer = User(emit_serf(QueryResponse(5, 7, "node-0", ACK)))
     assert [packet[0] for packet in packets] == [answer] * is_answered

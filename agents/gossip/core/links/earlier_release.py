@@ -51,7 +51,7 @@ class SingleRelays:
     def next_hops(self, now: float) -> dict[int, int]:
         """Return the relays that replace the graph's paths; call it after computing those."""
         graph = self._graph
-        earlier = {node for node in graph.nodes if not graph.takes_part(node)} - {graph.own}
+        earlier = graph.of_earlier_release - {graph.own}
         known, self._targets = self._targets, []
         if earlier:
             self._targets = sorted(self._links.down & (earlier | graph.cut_off) & set(graph.nodes))

@@ -4,10 +4,7 @@ Random gossip reaches everyone only in a dense mesh: the hub of a star would hav
 by chance.  So a node that learns something new also passes it to those of its neighbors that the
 sender has no good link to.  In a full mesh there are none, and nothing is sent.
 
-That relies on the senders' reports, which can be out of date.  While any link is broken, each node
-therefore sends a digest of its graph to the next node on the way to the lowest address.  These
-links form a spanning tree.  Two nodes whose digests differ exchange their full state.  As in the
-Trickle algorithm (RFC 6206), digests become rarer while nothing changes.
+That relies on the senders' reports, which can be out of date; ``digests`` repairs what is missed.
 """
 
 from __future__ import annotations
@@ -25,14 +22,6 @@ BATCH_S: Final = 0.005
 BATCH_EACH_NODE_S: Final = 0.0002
 # The copies of an update that are sent over a lossy link.
 LOSSY_COPIES: Final = 4
-# The wait for the first digest after a change, longer in a large cluster, and for later ones.
-QUIET_S: Final = 0.3
-QUIET_EACH_NODE_S: Final = 0.005
-MAX_DIGEST_INTERVAL_S: Final = 8.0
-# Changes that keep arriving postpone a digest by at most this many of the first waits.
-MAX_POSTPONED_INTERVALS: Final = 3
-# The shortest time between two repairs by one node, each of which transfers the full state twice.
-REPAIR_PAUSE_S: Final = 0.1
 
 
 class _Update(NamedTuple):
@@ -84,67 +73,3 @@ class Flooding:
         return (
             neighbor in self._links.lossy or self._graph.own in self._graph.report(neighbor).lossy
         )
-
-
-class Digests:
-    """Decides when to send a digest, and when a differing one calls for a repair."""
-
-    def __init__(self, graph: Graph) -> None:
-        self._graph = graph
-        self.send_at = math.inf
-        self._interval_s = QUIET_S
-        self._changed_at = -math.inf
-        # The first change since this node last sent a digest, and since it last compared one.
-        self._unsent_since = self._unchecked_since = math.inf
-        self._repaired_at = -math.inf
-        self._digest = 0
-
-    def graph_changed(self, now: float) -> None:
-        """Compare digests soon, once the updates in flight have arrived."""
-        self._digest = 0
-        self._interval_s = self._quiet_s
-        self._changed_at = now
-        self._unsent_since = min(self._unsent_since, now)
-        self._unchecked_since = min(self._unchecked_since, now)
-        if self._graph.is_full_mesh:
-            self.send_at = self._unsent_since = math.inf
-        else:
-            self.send_at = min(now + self._interval_s, self._unsent_since + self._longest_wait_s)
-
-    @property
-    def _quiet_s(self) -> float:
-        return QUIET_S + QUIET_EACH_NODE_S * len(self._graph.nodes)
-
-    @property
-    def _longest_wait_s(self) -> float:
-        return MAX_POSTPONED_INTERVALS * self._quiet_s
-
-    @property
-    def own(self) -> int:
-        """The digest of this node's graph."""
-        self._digest = self._digest or self._graph.digest()
-        return self._digest
-
-    def take_target(self, now: float) -> int:
-        """Return the neighbor that gets the digest that is due, or 0 if this node is the root."""
-        self._interval_s = min(MAX_DIGEST_INTERVAL_S, 2 * self._interval_s)
-        self.send_at, self._unsent_since = now + self._interval_s, math.inf
-        graph = self._graph
-        reachable = graph.nodes.keys() - graph.cut_off
-        root = min((node for node in reachable if graph.takes_part(node)), default=graph.own)
-        return 0 if root == graph.own else graph.next_hops.get(root, root)
-
-    def needs_repair(self, digest: int, now: float) -> bool:
-        """True if this node should exchange its state with the sender of a digest."""
-        is_changing = now < self._changed_at + self._quiet_s / 2
-        if is_changing and now < self._unchecked_since + self._longest_wait_s:
-            return False
-        self._unchecked_since = math.inf
-        return digest != self.own and self.may_repair(now)
-
-    def may_repair(self, now: float) -> bool:
-        """Return whether the rate of repairs allows one more, and count it if so."""
-        if now < self._repaired_at + REPAIR_PAUSE_S:
-            return False
-        self._repaired_at = now
-        return True

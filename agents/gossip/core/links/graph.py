@@ -20,6 +20,10 @@ class Graph:
     def __init__(self, own: int) -> None:
         self.own = own
         self.nodes: dict[int, MemberRecord] = {}
+        self.suspected: set[int] = set()
+        # The nodes that advertise no report at all.
+        self.of_earlier_release: set[int] = set()
+        self._reports: dict[int, Report] = {}
         self._impaired: set[int] = set()
         # The node before each destination, as of the last ``compute_paths``.
         self._last_hops: dict[int, int] | None = None
@@ -30,16 +34,19 @@ class Graph:
 
     def put(self, record: MemberRecord) -> None:
         """Add a live node, or replace its record."""
-        self.nodes[record.ip] = record
-        if self.report(record.ip).is_empty:
-            self._impaired.discard(record.ip)
-        else:
-            self._impaired.add(record.ip)
+        address, report = record.ip, parse_report(record.meta)
+        self.nodes[address] = record
+        self._reports[address] = report or NO_PROBLEMS
+        _include(self.suspected, address, record.state is MemberState.SUSPECT)
+        _include(self._impaired, address, report is not None and not report.is_empty)
+        _include(self.of_earlier_release, address, report is None)
 
     def remove(self, address: int) -> None:
         """Remove a node that has failed or left."""
         self.nodes.pop(address, None)
-        self._impaired.discard(address)
+        self._reports.pop(address, None)
+        for group in (self.suspected, self._impaired, self.of_earlier_release):
+            group.discard(address)
 
     @property
     def is_full_mesh(self) -> bool:
@@ -53,15 +60,15 @@ class Graph:
 
     def report(self, address: int) -> Report:
         """Return what a live node advertises."""
-        return parse_report(self.nodes[address].meta) or NO_PROBLEMS
+        return self._reports[address]
 
     def takes_part(self, address: int) -> bool:
         """True for a live node that advertises its links; those of earlier releases do not."""
-        return address in self.nodes and parse_report(self.nodes[address].meta) is not None
+        return address in self.nodes and address not in self.of_earlier_release
 
     def is_suspected(self, address: int) -> bool:
         """True if this node is suspected of having failed."""
-        return address in self.nodes and self.nodes[address].state is MemberState.SUSPECT
+        return address in self.suspected
 
     def are_linked(self, one: int, other: int) -> bool:
         """True unless one of two live nodes reports their link as down."""
@@ -95,19 +102,15 @@ class Graph:
         self.next_hops, self.cut_off, self._last_hops = {}, set(), None
         if self.is_full_mesh or self.own not in self.nodes:
             return
-        suspected = {address for address in self.nodes if self.is_suspected(address)}
         self._last_hops = last_hops(
-            self.own,
-            {address: self.report(address) for address in self.nodes},
-            suspected=suspected,
-            never_relays={address for address in self.nodes if not self.takes_part(address)},
+            self.own, self._reports, suspected=self.suspected, never_relays=self.of_earlier_release
         )
         self.cut_off = self.nodes.keys() - self._last_hops.keys() - {self.own}
         for node, previous in self._last_hops.items():
             if previous == self.own:
                 continue
             self.next_hops[node] = self.next_hops.get(previous, previous)
-            if previous in suspected or previous in self.cut_off:
+            if previous in self.suspected or previous in self.cut_off:
                 self.cut_off.add(node)
 
     def relays_to(self, address: int) -> list[int]:
@@ -142,3 +145,10 @@ class Graph:
                 if not any(self.are_linked(other, node) for other in between):
                     watched.append(node)
         return watched
+
+
+def _include(group: set[int], address: int, is_member: bool) -> None:
+    if is_member:
+        group.add(address)
+    else:
+        group.discard(address)

@@ -69,7 +69,7 @@ class Route(NamedTuple):
 class LinkPolicy:
     """What the links of one node share.
 
-    ``patience`` multiplies the timeouts while the node is unhealthy.  ``clean_answers`` is how many
+    ``patience`` multiplies the timeouts on a busy host.  ``clean_answers`` is how many
     answers in a row prove that a link is not lossy.
     """
 
@@ -130,7 +130,8 @@ class Link:
 
     def check(self, now: float, *, sparingly: bool = False) -> None:
         """Ping until there is an answer or the link is down; a link that is down gets one ping."""
-        if not self.is_busy:
+        is_retrying = self.silent_since is not None and not self._is_down_and_silent
+        if self._requested_at is None and not is_retrying:
             self._requested_at = now
             self._is_sparing = sparingly
 
@@ -163,7 +164,7 @@ class Link:
         """When the current silence becomes longer than the link's latency explains."""
         if self.silent_since is None or self.state is LinkState.DOWN:
             return math.inf
-        return self.silent_since + self._policy.retry_s + self.round_trip_s
+        return self.silent_since + self._policy.retry_s * self._policy.patience + self.round_trip_s
 
     @property
     def _timeout_s(self) -> float:
@@ -173,7 +174,8 @@ class Link:
     @property
     def _retry_s(self) -> float:
         is_sparing = self._is_sparing and not self._longest_gap
-        return max(self._policy.retry_s * (2 if is_sparing else 1), self.round_trip_s / 4)
+        retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
+        return max(retry_s, self.round_trip_s / 4)
 
     @property
     def _shortest_pause_s(self) -> float:
@@ -199,10 +201,12 @@ class Link:
     def _next_ping_at(self) -> float:
         if self._requested_at is not None:
             return max(self._requested_at, self.pinged_at + self._shortest_pause_s)
-        if self._is_down_and_silent or self._has_open_gap:
+        if self._is_down_and_silent:
             return math.inf
         if self.silent_since is not None:
             return self.pinged_at + self._retry_s
+        if self._has_open_gap:
+            return math.inf
         is_promising = self.state is LinkState.LOSSY and self._streak >= PROMISING_ANSWERS
         if self.is_measuring or is_promising or self.state is LinkState.DOWN:
             return self.pinged_at + self._shortest_pause_s

@@ -34,6 +34,8 @@ SWEEP_BATCH: Final = 64
 # Retests go out in batches, 12 a second at most: the 29 links of one of 30 nodes take 2.4 s.
 RETEST_BATCH: Final = 4
 RETEST_PAUSE_S: Final = 1 / 3
+# A silence that began within this many timeouts is not yet explained by a death and a restart.
+FRESH_TIMEOUTS: Final = 4
 # A survey's result is trusted for this long.
 SURVEY_VALID_S: Final = 30.0
 
@@ -133,11 +135,23 @@ class LinkMonitor:
         """Return the links to advertise as lossy."""
         if self._survey.is_running:
             self._advertised_lossy &= self.lossy
-        elif self.neighbors() - self.lossy:
+        elif self._has_clean_link():
             self._advertised_lossy = frozenset(self.lossy)
         else:
             self._advertised_lossy = frozenset()
         return self._advertised_lossy
+
+    @property
+    def _is_mostly_lossy(self) -> bool:
+        return 2 * len(self.lossy) > len(self._graph.nodes) - 1 - len(self.down)
+
+    def _has_clean_link(self) -> bool:
+        """Among lossy links, one that is still being measured does not count at first."""
+        candidates = self.neighbors() - self.lossy
+        if self._advertised_lossy or not self._is_mostly_lossy:
+            return bool(candidates)
+        links = map(self._links.get, candidates)
+        return any(link is None or not link.is_measuring for link in links)
 
     # -- requests ----------------------------------------------------------------------------------
 
@@ -150,7 +164,7 @@ class LinkMonitor:
     def measure(self, address: int, now: float) -> None:
         """Test the link to a node that has missed a ping, also for loss."""
         link = self._link(address)
-        link.measure(now, strictly=2 * len(self.lossy) > len(self._graph.nodes))
+        link.measure(now, strictly=self._is_mostly_lossy)
         self._pinger.schedule(link)
 
     def sweep(self, now: float) -> None:
@@ -169,13 +183,17 @@ class LinkMonitor:
         link = self._links.get(address)
         if link is None or address in self._confirmed:
             return
-        if link.state is LinkState.DOWN:
+        if link.silent_since is None and link.state is not LinkState.DOWN:
+            return
+        is_recent = now - (link.silent_since or -math.inf) < FRESH_TIMEOUTS * self._policy.timeout_s
+        if link.state is LinkState.DOWN and not is_recent:
             # The verdict may be from the time when the node was dead.
             self.forget(address, now)
             self.check(address, now)
-            self._confirmed.add(address)
-        elif link.silent_since is not None:
-            self._confirmed.add(address)
+        self._confirmed.add(address)
+        if address in self.down:
+            self.has_news = True
+            self._sweep_after_failure(link, now)
 
     def expect_down(self, address: int, now: float) -> None:
         """Test the link to a live node that does not reach this one."""
@@ -234,6 +252,7 @@ class LinkMonitor:
             self._survey.link_changed(link, now)
             self.has_news = self.has_news or not self._survey.is_running
         if is_answered:
+            self.has_news = self.has_news or self._may_be_first_clean(link)
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
             self._listener.link_answered(address, now)
@@ -242,6 +261,11 @@ class LinkMonitor:
         is_fast = link.round_trip_s < self._policy.retry_s / 2
         if is_answered and is_fast and self.is_healthy(address):
             self.forget(address, now)
+
+    def _may_be_first_clean(self, link: Link) -> bool:
+        """True if a link may be the clean one that makes the lossy ones worth advertising."""
+        is_clean = link.state is LinkState.UP and not link.is_measuring
+        return is_clean and bool(self.lossy) and not self._advertised_lossy
 
     def _recorded_state(self, address: int) -> LinkState:
         if address in self.down:
@@ -267,6 +291,8 @@ class LinkMonitor:
             self._retests.append(address)
             self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
         if was_down:
+            if self._is_mostly_lossy:
+                self.measure(address, now)
             self._retest_all(now)
             self._listener.link_recovered(address, now)
 
@@ -320,7 +346,7 @@ class LinkMonitor:
                 link = self._link(address)
                 link.check(now, sparingly=True)
                 self._pinger.schedule(link)
-                if link.state is LinkState.UP and not link.is_measuring:
+                if link.state is LinkState.UP:
                     self._sweep_open.add(address)
         self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
         self.has_news = self.has_news or not self.is_sweeping

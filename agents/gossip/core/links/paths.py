@@ -73,7 +73,7 @@ def last_hops(
         if not candidates:
             continue
         for node in candidates:
-            if _allows(reports[relay], node, quality) and _allows(reports[node], relay, quality):
+            if _allows(reports[node], relay, quality) and _allows(reports[relay], node, quality):
                 found[node] = relay
                 remaining.remove(node)
                 if node not in never_relays:

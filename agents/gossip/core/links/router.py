@@ -7,8 +7,9 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.events import PathChanged
+from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.earlier_release import SingleRelays
-from podwire.agents.gossip.core.links.flooding import Digests, Flooding
+from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD, LinkMonitor
@@ -28,13 +29,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.events import Event
-    from podwire.agents.gossip.core.health import Health
     from podwire.agents.gossip.core.links.link import Route
     from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.members import Change, MemberTable
     from podwire.agents.gossip.core.messages import Alive, Dead
     from podwire.agents.gossip.core.outbox import Outbox
     from podwire.agents.gossip.core.prober import Prober
+    from podwire.agents.gossip.core.running_time import RunningTime
     from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
 
@@ -46,8 +47,9 @@ COMPUTE_PAUSE_S: Final = 0.02
 COMPUTE_PAUSE_EACH_NODE_S: Final = 0.001
 # Links that fail or recover together are advertised together, if they do so within this time.
 COLLECT_S: Final = 0.05
-# Each point of Lifeguard's health score extends the links' timeouts by this share.
-PATIENCE_EACH_POINT: Final = 1 / 3
+# A process that has missed time shares a busy host with its peers, which then answer late.  Each
+# second of recent stalls extends the links' timeouts by this factor.
+PATIENCE_EACH_STALL_S: Final = 3.0
 # A neighbor counts as carrying traffic for this long after the last packet.
 BUSY_S: Final = 5.0
 
@@ -66,7 +68,7 @@ class Router(LinkKnowledge):
         *,
         outbox: Outbox,
         exchange_state: Callable[[int, int, float], object],
-        health: Health,
+        time: RunningTime,
         events: deque[Event],
         rng: random.Random,
     ) -> None:
@@ -80,7 +82,7 @@ class Router(LinkKnowledge):
         # Half of the shortest suspicion.
         self._refutation_s = settings.suspicion_s(1, expected=0, confirmations=0) / 2
         self._has_buddy_system = settings.buddy_system
-        self._health = health
+        self._time = time
         self._events = events
         self._interval_s = interval_s = settings.probe_interval_s
         self._graph = graph = Graph(table.own.ip)
@@ -97,16 +99,17 @@ class Router(LinkKnowledge):
             graph, self._links, self._ask_relay, rng=rng, interval_s=interval_s
         )
         self._flooding = Flooding(graph, self._links)
-        self._digests = Digests(graph)
+        self._digests = Digests(graph, rng)
         self._traffic: defaultdict[int, TrafficWatch] = defaultdict(TrafficWatch)
         # When each neighbor last received pod packets, in the order of their next extra probes.
         self._busy: dict[int, float] = {}
         # The report that caused the current sweep.  Its pings pass it on to the other nodes that
         # it names, which flooding may miss until they have reported their own links.
         self._alarm = b""
-        self._digest_target = 0
+        # The neighbors whose next ping carries the digest.
+        self._digest_targets: set[int] = set()
         self._report = NO_PROBLEMS
-        self._advertise_at = self._compute_at = self._watch_at = math.inf
+        self._advertise_at = self._compute_at = self._watch_at = self._verify_at = math.inf
         self._advertised_at = self._computed_at = -math.inf
         self._watched: list[int] | None = None
         for record in table.unsorted():
@@ -204,6 +207,7 @@ class Router(LinkKnowledge):
 
     def link_recovered(self, address: int, now: float) -> None:
         """Exchange the state with a node on the other side of a partition that has ended."""
+        self._digests.link_recovered(address)
         record = self._failed.get(address)
         if record is None and address in self._graph.cut_off:
             record = self._graph.nodes.get(address)
@@ -236,6 +240,7 @@ class Router(LinkKnowledge):
                 self._links.sweep(now)
         elif graph.is_suspected(record.ip) and not was_suspected:
             # The accuser's links may be broken, so every node tells the accused.
+            self._verify_at = min(self._verify_at, now + self._interval_s)
             accused = record.ip if self._has_buddy_system else 0
             self._flooding.put(name, change.message, sender or graph.own, now, also_to=accused)
         elif needs_flooding:
@@ -279,7 +284,8 @@ class Router(LinkKnowledge):
             self._links.has_failed(record.ip, now)
         else:
             graph.put(record)
-            self._failed.pop(record.ip, None)
+            if self._failed.pop(record.ip, None) is not None:
+                self._digests.link_recovered(record.ip)
         self._addresses[name] = record.ip
         self._graph_changed(now)
 
@@ -325,6 +331,15 @@ class Router(LinkKnowledge):
         if failed is not None and failed.name == alive.node and self._is_peer(sender):
             suspicion = emit_message(Suspect(failed.incarnation, failed.name, self._table.own_name))
             self._outbox.send_exactly(sender, self._graph.nodes[sender].port, [suspicion])
+
+    def correct_if_outdated(self, accusation: Suspect, sender: int) -> None:
+        """Send the newer record to a node that has accused an earlier incarnation."""
+        record = self._graph.nodes.get(self._addresses.get(accusation.node, 0))
+        if record is None or (self._graph.is_full_mesh and record.ip != self._graph.own):
+            return
+        if accusation.incarnation < record.incarnation and self._is_peer(sender):
+            port = self._graph.nodes[sender].port
+            self._outbox.send_exactly(sender, port, [emit_alive(record)])
 
     def pinged(self, ping: Ping, sender: int, now: float) -> None:
         """Handle the routing's share of a ping from the member at ``sender``."""
@@ -376,8 +391,8 @@ class Router(LinkKnowledge):
                 target.ip, target.port, [message], via=route.via, family=route.family
             )
             return
-        if target.ip == self._digest_target:
-            self._digest_target = 0
+        if target.ip in self._digest_targets:
+            self._digest_targets.remove(target.ip)
             ping = ping._replace(digest=self._digests.own)
         messages = [emit_message(ping)]
         if target.state is not MemberState.ALIVE and self._has_buddy_system:
@@ -413,19 +428,22 @@ class Router(LinkKnowledge):
             self._advertise_at,
             self._compute_at,
             self._watch_at,
+            self._verify_at,
         )
 
     def handle_timer(self, now: float) -> None:
         """Do what is due; call it after every input."""
         if self._graph.own not in self._graph.nodes:
             return
-        self._policy.patience = 1 + PATIENCE_EACH_POINT * self._health.score
+        self._policy.patience = 1 + PATIENCE_EACH_STALL_S * self._time.recent_stalls_s
         if self._watch_at <= now:
             self._ping_watched_nodes(now)
+        if self._verify_at <= now:
+            self._ping_suspects(now)
         if self._digests.send_at <= now:
-            self._digest_target = self._digests.take_target(now)
-            if self._digest_target:
-                self._links.check(self._digest_target, now)
+            self._digest_targets = self._digests.take_targets(self._links.neighbors(), now)
+            for address in sorted(self._digest_targets):
+                self._links.check(address, now)
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
         self._pinger.handle_timer(now)
@@ -449,6 +467,12 @@ class Router(LinkKnowledge):
             if address not in self._links.down:
                 self._links.check(address, now)
         self._watch_at = math.inf if self._graph.is_full_mesh else now + 2 * self._interval_s
+
+    def _ping_suspects(self, now: float) -> None:
+        """Ask the suspected neighbors themselves, in case their refutations were lost."""
+        for address in sorted(self._graph.suspected - self._links.down):
+            self._links.check(address, now)
+        self._verify_at = now + self._interval_s / 2 if self._graph.suspected else math.inf
 
     def _collect_news(self, now: float) -> None:
         if self._links.has_news or self._tunnels.has_news:

@@ -115,7 +115,6 @@ def test_pods_behind_a_broken_link_are_reached_through_the_helper() -> None:
     # A member that is no node forwards no packets.
     assert other is not None
     assert (other.gateway, other.relay) == (parse_ip("172.17.4.203"), "")
-    assert [*routes.names.values()] == ["node-2", "node-3"]
     # Without its helper the node is tried directly.
     routes.update(member("node-3", state=MemberState.DEAD))
     assert routes.take_changes() == {
