@@ -1,0 +1,106 @@
+"""Finds neighbors whose graphs differ, so that they can repair what flooding has missed.
+
+While any link is broken, each node sends a digest of its graph to the next node on the way to the
+lowest address.  These links form a spanning tree.  Two nodes whose digests differ exchange their
+full state.  As in the Trickle algorithm (RFC 6206), digests become rarer while nothing changes.
+
+Nodes that disagree on who is reachable build different trees.  So each digest also goes to one more
+neighbor: one whose link has just recovered, or else a random one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.agents.gossip.core.links.graph import Graph
+
+# The wait for the first digest after a change, longer in a large cluster, and for later ones.
+QUIET_S: Final = 0.3
+QUIET_EACH_NODE_S: Final = 0.005
+MAX_DIGEST_INTERVAL_S: Final = 8.0
+# Changes that keep arriving postpone a digest by at most this many of the first waits.
+MAX_POSTPONED_INTERVALS: Final = 3
+# The shortest time between two repairs by one node, each of which transfers the full state twice.
+REPAIR_PAUSE_S: Final = 0.1
+# The recovered links that wait for a digest.  Any one of them joins two sides of a partition.
+MAX_RECOVERED: Final = 4
+
+
+class Digests:
+    """Decides when to send a digest, and when a differing one calls for a repair."""
+
+    def __init__(self, graph: Graph, rng: random.Random) -> None:
+        self._rng = rng
+        self._recovered: deque[int] = deque(maxlen=MAX_RECOVERED)
+        self._graph = graph
+        self.send_at = math.inf
+        self._interval_s = QUIET_S
+        self._changed_at = -math.inf
+        # The first change since this node last sent a digest, and since it last compared one.
+        self._unsent_since = self._unchecked_since = math.inf
+        self._repaired_at = -math.inf
+        self._digest = 0
+
+    def graph_changed(self, now: float) -> None:
+        """Compare digests soon, once the updates in flight have arrived."""
+        self._digest = 0
+        self._interval_s = self._quiet_s
+        self._changed_at = now
+        self._unsent_since = min(self._unsent_since, now)
+        self._unchecked_since = min(self._unchecked_since, now)
+        if self._graph.is_full_mesh:
+            self.send_at = self._unsent_since = math.inf
+        else:
+            self.send_at = min(now + self._interval_s, self._unsent_since + self._longest_wait_s)
+
+    @property
+    def _quiet_s(self) -> float:
+        return QUIET_S + QUIET_EACH_NODE_S * len(self._graph.nodes)
+
+    @property
+    def _longest_wait_s(self) -> float:
+        return MAX_POSTPONED_INTERVALS * self._quiet_s
+
+    @property
+    def own(self) -> int:
+        """The digest of this node's graph."""
+        self._digest = self._digest or self._graph.digest()
+        return self._digest
+
+    def link_recovered(self, neighbor: int) -> None:
+        """Compare digests with a neighbor that may have missed updates."""
+        if neighbor not in self._recovered:
+            self._recovered.append(neighbor)
+
+    def take_targets(self, neighbors: set[int], now: float) -> set[int]:
+        """Return those of the neighbors that get the digest that is due."""
+        self._interval_s = min(MAX_DIGEST_INTERVAL_S, 2 * self._interval_s)
+        self.send_at, self._unsent_since = now + self._interval_s, math.inf
+        graph = self._graph
+        reachable = graph.nodes.keys() - graph.cut_off
+        root = min((node for node in reachable if graph.takes_part(node)), default=graph.own)
+        targets = {graph.next_hops.get(root, root), *self._recovered}
+        if neighbors and not self._recovered:
+            targets.add(self._rng.choice(sorted(neighbors)))
+        self._recovered.clear()
+        return targets & neighbors
+
+    def needs_repair(self, digest: int, now: float) -> bool:
+        """True if this node should exchange its state with the sender of a digest."""
+        is_changing = now < self._changed_at + self._quiet_s / 2
+        if is_changing and now < self._unchecked_since + self._longest_wait_s:
+            return False
+        self._unchecked_since = math.inf
+        return digest != self.own and self.may_repair(now)
+
+    def may_repair(self, now: float) -> bool:
+        """Return whether the rate of repairs allows one more, and count it if so."""
+        if now < self._repaired_at + REPAIR_PAUSE_S:
+            return False
+        self._repaired_at = now
+        return True
