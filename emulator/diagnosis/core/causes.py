@@ -32,7 +32,7 @@ from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
-from podwire.emulator.diagnosis.core.reach import obstacles, survey, why_unreachable
+from podwire.emulator.diagnosis.core.reach import obstacles, survey, why_ambiguous, why_unreachable
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
 from podwire.emulator.diagnosis.core.services.addresses import services_at
@@ -232,8 +232,11 @@ def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> 
 def _obstacle_between(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the obstacle between the client's node and the node of an unreachable target."""
     for exchange in attempt.made_for("connect"):
+        address = exchange.endpoint or exchange.address
+        if exchange.failed and (sharing := why_ambiguous(evidence, address)):
+            return sharing
         if exchange.result in UNANSWERED:
-            far = machine_with(evidence, exchange.endpoint or exchange.address)
+            far = machine_with(evidence, address)
             has_crossed = any(step["node"] == far for step in exchange.steps)
             if far and (found := why_unreachable(evidence, attempt.client.node, far, has_crossed)):
                 return found

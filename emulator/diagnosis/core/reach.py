@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
 from podwire.emulator.diagnosis.core.routing import (
     deviations,
@@ -19,6 +19,7 @@ from podwire.emulator.diagnosis.core.routing import (
     settings,
     subnets,
 )
+from podwire.emulator.diagnosis.core.services.addresses import is_within
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
@@ -85,6 +86,16 @@ def why_unreachable(evidence: Evidence, near: str, far: str, has_crossed: bool) 
         *(each for each in stores if each.separates(near, ETCD) or each.separates(far, ETCD)),
     )
     return ranked[0].finding if ranked else None
+
+
+def why_ambiguous(evidence: Evidence, address: str) -> Finding | None:
+    """Return the finding about two nodes that share the subnet of an address, or None."""
+    for each in obstacles(evidence):
+        if each.finding.kind == FindingKind.NO_FREE_SUBNET and any(
+            is_within(address, subnet) for subnet in evidence.nodes[each.finding.node]["subnets"]
+        ):
+            return each.finding
+    return None
 
 
 def why_stale(evidence: Evidence, node: str) -> Finding | None:

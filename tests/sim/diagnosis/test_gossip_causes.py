@@ -211,3 +211,18 @@ def test_a_returning_node_finds_no_subnet(tmp_path: Path) -> None:
         assert (await cluster.trace("p0-0", "p2-1")).delivered
 
     run(tmp_path, scenario, network=SMALL_RANGE, ipFamily="dual")
+
+
+def test_a_shared_subnet_explains_the_connections_into_it(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await start(cluster, [pod("server", "node-2", "nginx")])
+        async with cluster.cut("node-2", "node-0,node-1"):
+            await until_failed(cluster, "node-0", ["node-2"])
+            await start(cluster, [pod(f"web-{number}", "node-0", "nginx") for number in range(16)])
+            # node-2 learns about both peers together, so it sees that no subnet is free.
+            await sh(cluster, "node-2", "systemctl stop gossip")
+        await sh(cluster, "node-2", "systemctl start gossip")
+        await asyncio.sleep(10)
+        assert [each.kind for each in await cluster.diagnose()] == ["no-free-subnet"]
+
+    run(tmp_path, scenario, network=SMALL_RANGE)
