@@ -401,7 +401,7 @@ def test_packets_do_not_loop_when_no_path_is_left(tmp_path: Path) -> None:
         await world.until(lambda: has_route(first, "10.244.2.0/24"), within_s=1)
         here, there = await first.add_pod(), await third.add_pod()
         world.fabric.partition([first.host], [third.host])
-        await world.until(lambda: first.network.faults(), within_s=5)
+        await world.until(lambda: first.network.detours(), within_s=5)
         assert await reaches(here, there)
         # Each of the two would now send packets to the other, for as long as they believe it.
         world.fabric.partition([second.host], [third.host])
