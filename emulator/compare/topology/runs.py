@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.log_lines import LogLines
 from podwire.emulator.compare.processes import cluster_name, process_cluster
@@ -80,13 +82,38 @@ async def _simulated(
 
     world.trace.is_kept, world.on_log = False, on_log
     variant = find(job.condition.network, job.condition.fields)
-    async with VirtualCluster(world, variant, job.graph.nodes) as cluster:
-        experiment = Experiment(cluster, job.graph, job.condition, world.rng("experiment"))
-        await experiment.prepare()
-        numbers.update((name, number) for number, name in enumerate(cluster.nodes))
-        values = await experiment.measure(report)
-        numbers.clear()
-        return values
+    with _failing_on_crash(world.loop):
+        async with VirtualCluster(world, variant, job.graph.nodes) as cluster:
+            experiment = Experiment(cluster, job.graph, job.condition, world.rng("experiment"))
+            await experiment.prepare()
+            numbers.update((name, number) for number, name in enumerate(cluster.nodes))
+            values = await experiment.measure(report)
+            numbers.clear()
+            return values
+
+
+@contextlib.contextmanager
+def _failing_on_crash(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """Raise PodwireError for a node's first unhandled exception, which invalidates the results."""
+    first = ""
+
+    def record(_: object, context: dict[str, Any]) -> None:
+        nonlocal first
+        if "exception" in context:
+            first = first or f"{context['message']}: {context['exception']!r}"
+
+    previous = loop.get_exception_handler()
+    loop.set_exception_handler(record)
+    try:
+        yield
+    except (PodwireError, AssertionError, TimeoutError):
+        # The crash explains more than the timeout that follows it.
+        if not first:
+            raise
+    finally:
+        loop.set_exception_handler(previous)
+    if first:
+        raise PodwireError(first)
 
 
 async def _with_processes(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.compare.topology.core.file_format import parse_topology
 from podwire.emulator.compare.topology.core.results import Condition
 from podwire.emulator.compare.topology.runs import Job, run
@@ -62,3 +63,12 @@ def test_latency_delays_echoes_but_does_not_lose_them() -> None:
     values = measure("flannel", "nodes 3", latency_ms=700.0)
     assert values["delivered_percent"] == 100
     assert values["recovery_s"] >= 1.4
+
+
+def test_a_crashed_daemon_is_the_reason_of_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    def broken(*_: object) -> None:
+        raise RuntimeError("a bug in the network")
+
+    monkeypatch.setattr("podwire.agents.gossip.network.Gossip.node", broken)
+    with pytest.raises(PodwireError, match="a bug in the network"):
+        measure("gossip", "nodes 3")
