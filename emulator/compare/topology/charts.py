@@ -182,7 +182,7 @@ def _page(
     """Add the title, the legend, and a caption with everything that the conditions share."""
     caption = "Median over the seeds, whiskers from min to max."
     if any(math.isinf(each.spreads[metric].maximum) for each in summaries):
-        caption += " No recovery is drawn at the time limit, pale or hollow."
+        caption += " A run that did not recover is drawn at the time limit."
     width = max(width, *(2 * svg.MARGIN + svg.CHARACTER_WIDTH * len(name) for name in series))
     rows = [caption, *textwrap.wrap(describe_constants(summaries), int(width / 6))]
     footer = [
