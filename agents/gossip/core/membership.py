@@ -17,9 +17,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.broadcasts import BroadcastQueue
+from podwire.agents.gossip.core.connections import Connections
 from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import MessageRejected, StreamWanted, TimeMissed
-from podwire.agents.gossip.core.exchange import Exchange
+from podwire.agents.gossip.core.events import MessageRejected, TimeMissed
 from podwire.agents.gossip.core.health import Health
 from podwire.agents.gossip.core.links.router import Router
 from podwire.agents.gossip.core.member import GONE, Suspicion, emit_alive
@@ -44,13 +44,7 @@ from podwire.agents.gossip.core.running_time import RunningTime
 from podwire.agents.gossip.core.seeker import Seeker
 from podwire.agents.gossip.core.selection import Selection
 from podwire.agents.gossip.core.settings import GossipSettings
-from podwire.agents.gossip.core.streams import (
-    MemberRecord,
-    MemberState,
-    PushPull,
-    StreamReader,
-    emit_stream,
-)
+from podwire.agents.gossip.core.streams import MemberRecord, MemberState, PushPull
 from podwire.agents.gossip.core.tags import NodeTags
 
 if TYPE_CHECKING:
@@ -58,7 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from podwire.agents.gossip.core.events import Event
-    from podwire.agents.gossip.core.exchange import StreamHandler
+    from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.keyring import KeyRing
     from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.messages import Message
@@ -112,6 +106,7 @@ class Membership:
         self._updates = self._broadcast_queue()
         self._user_updates = self._broadcast_queue()
         self._outbox = Outbox(self._updates, self._user_updates, keys=keys, label=label)
+        self._connections = Connections(self._events, self.notify, keys=keys, label=label)
         self._health = Health(
             len(expected) // MEMBERS_A_POINT if settings.extensions else 0,
             is_enabled=settings.local_health,
@@ -146,16 +141,17 @@ class Membership:
         self._time = RunningTime(now)
         self._router: Router | None = None
         if routes and settings.extensions:
-            self._router = self._selection.links = Router(
+            self._router = Router(
                 self._table,
                 self._prober,
                 settings,
                 outbox=self._outbox,
-                exchange_state=lambda ip, port, now: self._sync(ip, port, now, join=False),
+                exchange_state=self._sync,
                 time=self._time,
                 events=self._events,
                 rng=rng,
             )
+            self._selection.links = self._router.knowledge
         # What of it has not changed the health yet.
         self._missed_s = 0.0
         self._gossip_at = now
@@ -219,8 +215,6 @@ class Membership:
     def next_hops(self) -> Mapping[str, str]:
         """The first relay to each node that is not reached directly."""
         return {} if self._router is None else self._router.next_hops
-
-    helpers = next_hops
 
     def node_at(self, address: int) -> MemberRecord | None:
         """Return the live node at a member address, if this member routes."""
@@ -344,17 +338,17 @@ class Membership:
                 if is_idle:
                     self._put_off_gossip(now)
                 if self._router is not None:
-                    self._router.contest_if_failed(message, ip)
+                    self._router.accusations.contest_if_failed(message, ip)
             case Suspect():
                 if self._router is not None:
-                    self._router.correct_if_outdated(message, ip)
+                    self._router.accusations.correct_if_outdated(message, ip)
                 is_new = self._settings.extensions and self._is_alive(message.node)
                 self._table.suspect(message, now)
                 if is_new and self._rng.random() * self._size < CONFIRMING:
                     # Some members probe immediately, instead of in their regular order.
                     self._prober.probe(message.node, now)
             case Dead():
-                if self._router is not None and self._router.doubts(message, now):
+                if self._router is not None and self._router.accusations.doubts(message, now):
                     self._table.suspect(Suspect(*message), now)
                 else:
                     self._table.dead(message, now)
@@ -457,80 +451,43 @@ class Membership:
     def accept_stream(self, ip: int, port: int) -> Exchange:
         """Another member has opened a connection."""
 
-        def answer(message: StreamMessage, now: float) -> bytes:
+        def respond(message: StreamMessage, now: float) -> StreamMessage | None:
             now = self._own_time(now)
             match message:
                 case PushPull():
                     # What is known here, before it is mixed with what the other knows.
-                    state = self._emit(self._state(now, join=False))
+                    state = self._state(now, join=False)
                     self._merge(message, ip, now)
                     return state
                 case User(payload):
                     self._take_user_message(payload, now)
-                    return b""
                 case Ping() if message.node == self.own.name:
-                    return self._emit(Ack(message.seq))
-                case _:
-                    return b""
+                    return Ack(message.seq)
+            return None
 
-        def reject(reason: str) -> bytes:
-            self._events.append(MessageRejected(ip, port, reason))
-            return self._emit(ErrorResponse(reason))
-
-        return Exchange(self._reader(), self._watched(ip, answer), reject)
+        return self._connections.accept(ip, port, respond)
 
     def ping_by_stream(self, member: MemberRecord, ping: Ping) -> None:
         """Ping a member where datagrams may be lost but connections work."""
 
-        def answer(message: StreamMessage, now: float) -> bytes:
+        def respond(message: StreamMessage, now: float) -> None:
             if isinstance(message, Ack) and message.seq == ping.seq:
                 if self._prober.is_pending(ping.seq):
                     self.notify("fallback", member.ip, (message,))
                 self._prober.acked(ping.seq, member.ip, self._own_time(now))
-            return b""
 
-        self._connect(member.ip, member.port, ping, answer)
+        self._connections.open(member.ip, member.port, ping, respond)
 
-    def _sync(self, ip: int, port: int, now: float, *, join: bool) -> Exchange:
-        def answer(message: StreamMessage, now: float) -> bytes:
-            match message:
-                case PushPull():
-                    is_joining = join and self._seeker.is_new
-                    self._merge(message, ip, self._own_time(now), is_joining=is_joining)
-                case ErrorResponse(reason):
-                    self._events.append(
-                        MessageRejected(ip, port, f"the peer rejected our message: {reason}")
-                    )
-                case _:
-                    pass
-            return b""
+    def _sync(self, ip: int, port: int, now: float, *, join: bool = False) -> Exchange:
+        def respond(message: StreamMessage, now: float) -> None:
+            if isinstance(message, PushPull):
+                is_joining = join and self._seeker.is_new
+                self._merge(message, ip, self._own_time(now), is_joining=is_joining)
+            elif isinstance(message, ErrorResponse):
+                reason = f"the peer rejected our message: {message.reason}"
+                self._events.append(MessageRejected(ip, port, reason))
 
-        return self._connect(ip, port, self._state(now, join=join), answer)
-
-    def _connect(self, ip: int, port: int, first: StreamMessage, answer: StreamHandler) -> Exchange:
-        def reject(reason: str) -> bytes:
-            self._events.append(MessageRejected(ip, port, reason))
-            return b""
-
-        self.notify("sent", ip, (first,))
-        exchange = Exchange(self._reader(), self._watched(ip, answer), reject, self._emit(first))
-        self._events.append(StreamWanted(exchange, ip, port))
-        return exchange
-
-    def _watched(self, ip: int, answer: StreamHandler) -> StreamHandler:
-        def watched(message: StreamMessage, now: float) -> bytes:
-            self.notify("received", ip, (message,))
-            if (reply := answer(message, now)) and self.watchers:
-                self.notify("sent", ip, (self._reader().receive_data(reply),))
-            return reply
-
-        return watched
-
-    def _reader(self) -> StreamReader:
-        return StreamReader(keys=self._keys, label=self._label)
-
-    def _emit(self, message: StreamMessage) -> bytes:
-        return emit_stream(message, keys=self._keys, label=self._label)
+        return self._connections.open(ip, port, self._state(now, join=join), respond)
 
     def _state(self, now: float, *, join: bool) -> PushPull:
         return PushPull(tuple(self._table.current(now)), join, self._user_state())
@@ -595,7 +552,7 @@ class Membership:
         if self._sync_at <= now:
             self._sync_at = now + settings.sync_every_s(self._size)
             for member in self._selection.live(1):
-                self._sync(member.ip, member.port, now, join=False)
+                self._sync(member.ip, member.port, now)
         self._follow_changes(now)
         if self._gossip_at <= now and self._wants_gossip_tick:
             self._gossip_at = now + settings.gossip_interval_s

@@ -7,11 +7,12 @@ sends and computes nothing for routing.  docs/gossip.md explains the protocol.
 - ``link`` decides from pings whether one link is up, lossy or down; ``pinger`` sends the pings.
 - ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
   tunnels and the relays that carry traffic.
-- ``report`` is the format of the advertised exceptions, a serf tag.
+- ``advertiser`` collects the exceptions, and ``report`` is their format, a serf tag.
 - ``flooding`` brings each update to every node, where random gossip would miss some, and
   ``digests`` finds the nodes that missed one anyway.
 - ``graph`` holds the reports of all nodes, and ``paths`` computes the shortest paths in it.
 - ``earlier_release`` finds relays to nodes that advertise nothing.
+- ``knowledge`` keeps SWIM from probing broken links, and ``accusations`` corrects its verdicts.
 - ``router`` connects these parts with each other and with the membership protocol.
 
 Nodes are identified by their member addresses here, because those fit into a bitmap.

@@ -15,11 +15,13 @@ if TYPE_CHECKING:
 
 
 class Graph:
-    """The nodes that are alive or suspected, including this one, by member address."""
+    """``nodes`` are alive or suspected, and include this one; all are by member address."""
 
     def __init__(self, own: int) -> None:
         self.own = own
         self.nodes: dict[int, MemberRecord] = {}
+        self.failed: dict[int, MemberRecord] = {}
+        self._addresses: dict[str, int] = {}
         self.suspected: set[int] = set()
         # The nodes that advertise no report at all.
         self.of_earlier_release: set[int] = set()
@@ -31,22 +33,58 @@ class Graph:
         self.next_hops: dict[int, int] = {}
         # The nodes that have no path, or only one through a suspected relay.
         self.cut_off: set[int] = set()
+        # The other nodes that are not reached directly.
+        self.reached_by_detour: set[int] = set()
 
-    def put(self, record: MemberRecord) -> None:
-        """Add a live node, or replace its record."""
-        address, report = record.ip, parse_report(record.meta)
+    def update(self, name: str, record: MemberRecord | None) -> int:
+        """Apply a member's new record, or its removal; return an address that it has given up."""
+        is_listed = (
+            record is not None
+            and record.state is not MemberState.LEFT
+            and NodeTags.are_in(record.meta)
+        )
+        released = 0
+        if record is None or not is_listed or record.ip != self.address_of(name):
+            released = self._addresses.pop(name, 0)
+            self._remove(released)
+        if record is not None and is_listed:
+            self._put(record)
+        return released
+
+    def _put(self, record: MemberRecord) -> None:
+        address = record.ip
+        holder = self.nodes.get(address) or self.failed.get(address)
+        if holder is not None and holder.name != record.name:
+            # A new node can have the address of one that is gone.
+            if address == self.own or record.state is MemberState.DEAD:
+                return
+            del self._addresses[holder.name]
+        self._addresses[record.name] = address
+        if record.state is MemberState.DEAD:
+            self._remove(address)
+            self.failed[address] = record
+            return
+        report = parse_report(record.meta)
+        self.failed.pop(address, None)
         self.nodes[address] = record
         self._reports[address] = report or NO_PROBLEMS
         _include(self.suspected, address, record.state is MemberState.SUSPECT)
         _include(self._impaired, address, report is not None and not report.is_empty)
         _include(self.of_earlier_release, address, report is None)
 
-    def remove(self, address: int) -> None:
-        """Remove a node that has failed or left."""
-        self.nodes.pop(address, None)
-        self._reports.pop(address, None)
+    def _remove(self, address: int) -> None:
+        for table in (self.nodes, self.failed, self._reports):
+            table.pop(address, None)
         for group in (self.suspected, self._impaired, self.of_earlier_release):
             group.discard(address)
+
+    def address_of(self, name: str) -> int:
+        """Return the address of a live or failed node, and 0 for any other name."""
+        return self._addresses.get(name, 0)
+
+    def is_peer(self, address: int) -> bool:
+        """True for another live node, as long as this one is a live node itself."""
+        return address != self.own and address in self.nodes and self.own in self.nodes
 
     @property
     def is_full_mesh(self) -> bool:
@@ -98,8 +136,9 @@ class Graph:
     # -- paths -------------------------------------------------------------------------------------
 
     def compute_paths(self) -> None:
-        """Update ``next_hops`` and ``cut_off``."""
-        self.next_hops, self.cut_off, self._last_hops = {}, set(), None
+        """Update ``next_hops``, ``cut_off`` and ``reached_by_detour``."""
+        self.next_hops, self._last_hops = {}, None
+        self.cut_off, self.reached_by_detour = set(), set()
         if self.is_full_mesh or self.own not in self.nodes:
             return
         self._last_hops = last_hops(
@@ -112,6 +151,8 @@ class Graph:
             self.next_hops[node] = self.next_hops.get(previous, previous)
             if previous in self.suspected or previous in self.cut_off:
                 self.cut_off.add(node)
+            else:
+                self.reached_by_detour.add(node)
 
     def relays_to(self, address: int) -> list[int]:
         """Return the relays on the path to a node, in order."""

@@ -114,6 +114,10 @@ class LinkMonitor:
         link = self._links.get(address)
         return 0.0 if link is None else link.round_trip_s
 
+    def is_slow(self, address: int) -> bool:
+        """True if a link works, but its latency can make a probe miss its ack."""
+        return address not in self.down and self.round_trip_s(address) > self._policy.timeout_s / 2
+
     def withheld(self) -> list[int]:
         """Return the silent nodes that are neither suspected nor known to be alive."""
         silent = (self.down - self._confirmed) & self._graph.nodes.keys()

@@ -1,0 +1,88 @@
+"""Keeps suspicions and deaths correct where SWIM's assumption of a full mesh does not hold.
+
+The views of two nodes can differ for long if a partition has separated them or a link loses
+packets.  SWIM ignores an outdated message, and leaves its sender's mistake to chance.  Here the
+sender is corrected, and every neighbor of a suspect asks it directly.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from podwire.agents.gossip.core.member import emit_alive
+from podwire.agents.gossip.core.messages import Suspect, emit_message
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.members import MemberTable
+    from podwire.agents.gossip.core.messages import Alive, Dead
+    from podwire.agents.gossip.core.outbox import Outbox
+    from podwire.agents.gossip.core.settings import GossipSettings
+
+
+class Accusations:
+    """``verify_at`` is when ``ping_suspects`` is due."""
+
+    def __init__(
+        self,
+        table: MemberTable,
+        graph: Graph,
+        links: LinkMonitor,
+        outbox: Outbox,
+        settings: GossipSettings,
+    ) -> None:
+        self.verify_at = math.inf
+        self._table = table
+        self._graph = graph
+        self._links = links
+        self._outbox = outbox
+        self._interval_s = settings.probe_interval_s
+        # Half of the shortest suspicion.
+        self._refutation_s = settings.suspicion_s(1, expected=0, confirmations=0) / 2
+
+    def doubts(self, death: Dead, now: float) -> bool:
+        """True if the report of a node's death counts only as a suspicion.
+
+        Suspicions reach every connected node.  A death that comes without one is from the other
+        side of a partition that is ending, or from a node that can send but not receive.
+        """
+        graph = self._graph
+        if death.accuser == death.node or not graph.is_peer(graph.address_of(death.node)):
+            return False
+        suspicion = self._table.suspicion(death.node)
+        return suspicion is None or now - suspicion.since < self._refutation_s
+
+    def contest_if_failed(self, alive: Alive, sender: int) -> None:
+        """Tell the sender of a record that its node has failed here, so that it can refute that."""
+        failed = self._graph.failed.get(alive.ip)
+        if failed is not None and failed.name == alive.node:
+            suspicion = Suspect(failed.incarnation, failed.name, self._table.own_name)
+            self._reply(sender, emit_message(suspicion))
+
+    def correct_if_outdated(self, suspicion: Suspect, sender: int) -> None:
+        """Send the newer record to a node that suspects an earlier incarnation.
+
+        In a full mesh, it is enough that the suspect itself does so.
+        """
+        graph = self._graph
+        record = graph.nodes.get(graph.address_of(suspicion.node))
+        if record is None or (graph.is_full_mesh and record.ip != graph.own):
+            return
+        if suspicion.incarnation < record.incarnation:
+            self._reply(sender, emit_alive(record))
+
+    def _reply(self, sender: int, message: bytes) -> None:
+        if self._graph.is_peer(sender):
+            self._outbox.send_exactly(sender, self._graph.nodes[sender].port, [message])
+
+    def suspicion_began(self, now: float) -> None:
+        """Ask the suspect later, unless it has refuted the suspicion by then."""
+        self.verify_at = min(self.verify_at, now + self._interval_s)
+
+    def ping_suspects(self, now: float) -> None:
+        """Ping the suspected neighbors, in case their refutations were lost."""
+        for address in sorted(self._graph.suspected - self._links.down):
+            self._links.check(address, now)
+        self.verify_at = now + self._interval_s / 2 if self._graph.suspected else math.inf

@@ -1,0 +1,60 @@
+"""Turns the results of the link tests into this node's report, at a bounded rate."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
+
+# Every update costs a message to each node, so the pause between two grows with the cluster.
+PAUSE_S: Final = 0.2
+PAUSE_EACH_NODE_S: Final = 0.005
+# Links that fail or recover together are advertised together, if they do so within this time.
+COLLECT_S: Final = 0.05
+
+
+class Advertiser:
+    """``report`` is what this node advertises, and ``update_at`` is when ``update`` is due."""
+
+    def __init__(self, graph: Graph, links: LinkMonitor, tunnels: TunnelMonitor) -> None:
+        self.report = NO_PROBLEMS
+        self.update_at = math.inf
+        self._graph = graph
+        self._links = links
+        self._tunnels = tunnels
+        self._changed_at = -math.inf
+
+    @property
+    def has_news(self) -> bool:
+        """True if the tests have results that ``collect_news`` has not seen yet."""
+        return self._links.has_news or self._tunnels.has_news
+
+    def collect_news(self, now: float) -> None:
+        """Schedule an update if the tests have new results."""
+        if self.has_news:
+            self._links.has_news = self._tunnels.has_news = False
+            pause_s = PAUSE_S + PAUSE_EACH_NODE_S * len(self._graph.nodes)
+            self.update_at = min(self.update_at, max(now + COLLECT_S, self._changed_at + pause_s))
+
+    def update(self, now: float) -> bool:
+        """Update the report, unless a sweep is about to find more; return whether it changed."""
+        self.update_at = math.inf
+        links, tunnels = self._links, self._tunnels
+        if links.is_sweeping:
+            return False
+        tunnels.drop_meaningless_tests()
+        down = links.down_links()
+        no_tunnel = tunnels.without_tunnel() - down
+        lossy = links.lossy_links() - down - no_tunnel
+        no_forwarding = tunnels.not_forwarding() - down - no_tunnel - lossy
+        report = Report(down=down, lossy=lossy, no_tunnel=no_tunnel, no_forwarding=no_forwarding)
+        if report == self.report:
+            return False
+        self.report, self._changed_at = report, now
+        return True

@@ -1,0 +1,70 @@
+"""Tells SWIM's prober and gossip what the routing knows about the links, and takes its hints."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.gossip.core.selection import LinkKnowledge
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.streams import MemberRecord
+
+# A neighbor counts as carrying traffic for this long after the last packet.
+BUSY_S: Final = 5.0
+
+
+class RoutingKnowledge(LinkKnowledge):
+    """See ``LinkKnowledge`` for the methods."""
+
+    def __init__(self, graph: Graph, links: LinkMonitor) -> None:
+        self._graph = graph
+        self._links = links
+        # When each neighbor last received pod packets, in the order of their next extra probes.
+        self._busy: dict[int, float] = {}
+
+    def neighbor_is_busy(self, address: int, now: float) -> None:
+        """Take note that a neighbor has been sent pod packets."""
+        self._busy[address] = now
+
+    def is_down(self, member: MemberRecord) -> bool:
+        return member.ip in self._links.down and member.ip in self._graph.nodes
+
+    def is_healthy(self, member: MemberRecord) -> bool:
+        return self._links.is_healthy(member.ip)
+
+    def is_slow(self, member: MemberRecord) -> bool:
+        return self._links.is_slow(member.ip)
+
+    def is_probed_by_others(self, member: MemberRecord) -> bool:
+        return self.is_down(member) and member.ip in self._graph.reached_by_detour
+
+    def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
+        nodes = self._graph.nodes
+        are_nodes = helper.ip in nodes and target.ip in nodes
+        return not are_nodes or self._graph.are_linked(helper.ip, target.ip)
+
+    def next_busy_neighbor(self, now: float) -> MemberRecord | None:
+        while self._busy:
+            address = next(iter(self._busy))
+            sent_at = self._busy.pop(address)
+            if self._is_neighbor(address) and now - sent_at < BUSY_S:
+                self._busy[address] = sent_at
+                return self._graph.nodes[address]
+        return None
+
+    def probe_missed(self, member: MemberRecord, now: float) -> None:
+        if not self._is_neighbor(member.ip):
+            return
+        if self.is_slow(member):
+            self._links.check(member.ip, now)
+        else:
+            self._links.measure(member.ip, now)
+
+    def reached_indirectly(self, member: MemberRecord, now: float) -> None:
+        if self._graph.is_peer(member.ip):
+            self._links.is_alive(member.ip, now)
+
+    def _is_neighbor(self, address: int) -> bool:
+        return self._graph.is_peer(address) and address not in self._links.down
