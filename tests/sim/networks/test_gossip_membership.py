@@ -12,7 +12,6 @@ from podwire.agents.gossip.core.events import (
     MemberChanged,
     MessageRejected,
     NameTaken,
-    PathChanged,
     Refuted,
     TimeMissed,
 )
@@ -190,87 +189,6 @@ def test_a_link_fault_between_two_members_raises_no_suspicion() -> None:
     world.cut([one], [other])
     world.run(120)
     assert world.changes(SUSPECT) == []
-
-
-def test_a_helper_relays_around_a_link_fault_until_it_is_repaired() -> None:
-    world = joined(10)
-    one, other, *_ = world.hosts
-    world.run(5)
-    world.cut([one], [other])
-    one.member.probe(other.name, now=world.now)
-    world.settle(one)
-    world.until(lambda: other.name in one.member.helpers, 0.5)
-    # The other member has not probed yet, and finds out when it does.
-    world.until(lambda: one.name in other.member.helpers, 20)
-    assert [host.name for host in world.hosts if host.member.helpers] == [one.name, other.name]
-    helper = next(h for h in world.hosts if h.name == one.member.helpers[other.name])
-    world.power_off(helper)
-    world.until(lambda: one.member.helpers[other.name] != helper.name, 3)
-    world.heal()
-    world.until(lambda: not one.member.helpers and not other.member.helpers, 1.5)
-
-
-def test_a_detour_returns_soon_after_one_of_its_probes_has_failed() -> None:
-    world = joined(20)
-    one, other, *rest = world.hosts
-    world.cut([one], [other])
-    one.member.probe(other.name, now=world.now)
-    world.settle(one)
-    for _ in range(3):
-        world.until(lambda: other.name in one.member.helpers, 1.5)
-        world.run(2)
-        world.cut([other], rest)
-        world.until(lambda: other.name not in one.member.helpers, 10)
-        world.heal()
-        world.cut([one], [other])
-    assert world.changes(DEAD) == []
-
-
-@pytest.mark.slow
-def test_packets_detour_around_a_link_fault_through_nodes_not_agents() -> None:
-    world = joined(3)
-    for name in ("agent-a", "agent-b", "agent-c", "agent-d"):
-        world.join(name)
-    world.until(lambda: all(len(host.member.members()) == 7 for host in world.hosts), 10)
-    one, other, helper, *_ = world.hosts
-    world.cut([one], [other])
-    one.member.probe(other.name, now=world.now)
-    world.settle(one)
-    world.until(lambda: bool(one.member.helpers and other.member.helpers), 1)
-    world.run(30)
-    used = [event.helper for event in told(world, PathChanged)]
-    assert set(used) == {helper.name}
-    assert one.member.helpers == {other.name: helper.name}
-    # Agents show that a node lives, even if no other node reaches it.
-    world.cut([helper], [other])
-    world.run(60)
-    assert one.member.helpers[other.name].startswith("agent-")
-    assert world.changes(DEAD) == []
-
-
-def test_both_sides_of_a_link_fault_choose_the_same_helper() -> None:
-    """Firewalls on the path would drop replies of connections whose start they have not seen."""
-    world = joined(12)
-    world.run(5)
-    pairs = [world.hosts[at : at + 2] for at in range(0, 8, 2)]
-    for one, other in pairs:
-        world.cut([one], [other])
-        one.member.probe(other.name, now=world.now)
-        other.member.probe(one.name, now=world.now)
-        world.settle(one)
-        world.settle(other)
-    world.run(1)
-    for one, other in pairs:
-        assert one.member.helpers[other.name] == other.member.helpers[one.name]
-
-
-@pytest.mark.slow
-def test_packet_loss_is_rarely_mistaken_for_a_link_fault() -> None:
-    world = joined(8, loss=0.05)
-    world.run(300)
-    changes = [event for event in told(world, PathChanged) if event.helper]
-    # Of 2400 probes.
-    assert len(changes) < 24
 
 
 @pytest.mark.slow

@@ -1,0 +1,157 @@
+"""Gossip nodes of 0.3.0 and of today route together at least as well as 0.3.0 does alone."""
+
+from __future__ import annotations
+
+import importlib
+import itertools
+import random
+import sys
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
+from podwire.agents.gossip.core.serf.member import SerfMember
+from podwire.agents.gossip.core.streams import MemberRecord, MemberState
+from podwire.agents.gossip.core.tags import NodeTags, emit_tags, parse_tags
+from tests.released.checkout import export
+from tests.routing_judge.changes import Flow
+from tests.routing_judge.families import cuts_of
+from tests.routing_judge.graph import Graph, both_ways
+from tests.routing_judge.network import Network
+from tests.routing_judge.observation import name_of
+from tests.routing_judge.traffic import start_flow
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping
+
+    from tests.routing_judge.graph import Link
+
+pytestmark = pytest.mark.slow
+
+RELEASE = "9278417b"
+PACKAGE = "gossip_0_3_0"
+NODES = 6
+PAIRS = list(itertools.combinations(range(NODES), 2))
+SAMPLES = 40
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _released_core(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Make the release's protocol core importable under another name."""
+    source, directory = export(RELEASE) / "agents/gossip/core", tmp_path_factory.mktemp("core")
+    for path in source.rglob("*.py"):
+        copy = directory / PACKAGE / path.relative_to(source)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(path.read_text().replace("podwire.agents.gossip.core", PACKAGE))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(directory)
+        yield
+    for name in [name for name in sys.modules if name.startswith(PACKAGE)]:
+        del sys.modules[name]
+
+
+def without_links(meta: bytes) -> bytes:
+    return emit_tags({name: text for name, text in parse_tags(meta).items() if name != "links"})
+
+
+def converted(record: Any) -> MemberRecord:
+    return MemberRecord(*record)._replace(state=MemberState(record.state))
+
+
+class ReleasedNode:
+    """A member of 0.3.0 with the interface of today's, and its daemon's reaction to silence."""
+
+    def __init__(self, name: str, ip: int, *, routes: bool, **options: Any) -> None:
+        streams = importlib.import_module(f"{PACKAGE}.streams")
+        options["meta"] = without_links(options["meta"])
+        options["expected"] = [
+            streams.MemberRecord(*record)._replace(
+                meta=without_links(record.meta), state=streams.MemberState.ALIVE
+            )
+            for record in options["expected"]
+        ]
+        member_class = importlib.import_module(f"{PACKAGE}.serf.member").SerfMember
+        self._member = member_class(
+            name, ip, can_relay=lambda record: NodeTags.are_in(record.meta), **options
+        )
+        self._counters: Mapping[str, tuple[int, int]] = {}
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._member, name)
+
+    @property
+    def next_hops(self) -> Mapping[str, str]:
+        return self._member.helpers
+
+    def members(self) -> list[MemberRecord]:
+        return [converted(record) for record in self._member.members()]
+
+    def next_event(self) -> object:
+        event = self._member.next_event()
+        if type(event).__name__ == "StreamWanted":
+            return StreamWanted(*event)
+        if type(event).__name__ == "MemberChanged":
+            before = None if event.before is None else MemberState(event.before)
+            return MemberChanged(converted(event.member), before, event.accuser)
+        return event
+
+    def observe_traffic(self, counters: Mapping[str, tuple[int, int]], *, now: float) -> None:
+        for name, (sent, received) in counters.items():
+            sent_before, received_before = self._counters.get(name, (0, 0))
+            if sent != sent_before and received == received_before:
+                self._member.probe(name, now=now)
+        self._counters = counters
+
+
+def path(network: Network, old: Collection[int], source: int, target: int) -> list[int]:
+    """Return the nodes that a packet visits, or [] if it is lost."""
+    nodes = [source]
+    while nodes[-1] != target:
+        here = nodes[-1]
+        hop = network.hosts[here].routes.get(target)
+        if hop is None or hop in nodes or (here, hop) in network.graph.cuts:
+            return []
+        if here in old and here != source and hop != target:
+            # 0.3.0 drops a packet that would take a second detour.
+            return []
+        nodes.append(hop)
+    return nodes
+
+
+def delivered_share(cuts: Collection[Link], old: Collection[int], seed: int) -> float:
+    """Return the share of echoes that arrive, over relays that see both directions if old."""
+
+    def create(name: str, ip: int, **options: Any) -> Any:
+        return (ReleasedNode if name in map(name_of, old) else SerfMember)(name, ip, **options)
+
+    network = Network(Graph(NODES), seed, member_class=create)
+    network.start_all()
+    for source, target in PAIRS:
+        start_flow(network, Flow(source, target))
+    network.run_until(10)
+    network.graph.cuts.update(cuts)
+    delivered = 0
+    for sample in range(SAMPLES):
+        network.run_until(16 + sample / 2)
+        network.refresh_routes()
+        for source, target in PAIRS:
+            there, back = path(network, old, source, target), path(network, old, target, source)
+            has_one_direction = {*there} ^ {*back}
+            delivered += bool(there and back and not has_one_direction & {*old})
+    return delivered / (SAMPLES * len(PAIRS))
+
+
+@pytest.mark.parametrize("old", [(0,), (1,), (0, 1), (2, 3), (0, 2, 3, 4, 5), (1, 2, 3, 4, 5)])
+def test_every_pair_delivers_around_one_cut(old: tuple[int, ...]) -> None:
+    assert delivered_share(both_ways([(0, 1)]), old, seed=1) == 1
+
+
+@pytest.mark.parametrize("family", ["ring", "star", "bridge", "two-sites", "line", "random"])
+def test_a_mixed_cluster_delivers_as_much_as_the_release(family: str) -> None:
+    rng = random.Random(family)
+    cuts = cuts_of(family, list(range(NODES)), rng)
+    released = delivered_share(cuts, range(NODES), seed=1)
+    for count in (1, 3, 5):
+        old = rng.sample(range(NODES), count)
+        assert delivered_share(cuts, old, seed=1) >= released, old

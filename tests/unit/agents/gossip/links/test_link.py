@@ -1,0 +1,156 @@
+"""The verdict on one link, for wires with chosen loss and latency."""
+
+from __future__ import annotations
+
+import heapq
+import math
+import random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.agents.gossip.core.links.link import Link, LinkPolicy, LinkState, Route
+from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.survey import CLEAN_ANSWERS
+from podwire.agents.gossip.core.settings import GossipSettings
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+UP, LOSSY, DOWN = LinkState
+
+
+class Wire:
+    """One link; ``round_trip`` returns the delay of a ping's ack, or None if it is lost."""
+
+    def __init__(self, round_trip: Callable[[], float | None]) -> None:
+        self.round_trip = round_trip
+        self.now = 0.0
+        self.pings = 0
+        self.policy = LinkPolicy.of(GossipSettings())
+        self.policy.clean_answers = CLEAN_ANSWERS
+        self.link = Link(Route(1), self.policy)
+        self.changes: list[tuple[float, LinkState]] = []
+        self._acks: list[tuple[float, int]] = []
+        self._pinger = Pinger(self._send)
+        self._pinger.add(self.link, self._observe)
+
+    @property
+    def states(self) -> list[LinkState]:
+        return [state for _, state in self.changes]
+
+    def _send(self, route: Route, seq: int) -> None:
+        self.pings += 1
+        if (delay_s := self.round_trip()) is not None:
+            heapq.heappush(self._acks, (self.now + delay_s, seq))
+
+    def _observe(self, link: Link, now: float) -> None:
+        if link.state is not (self.states or [UP])[-1]:
+            self.changes.append((now, link.state))
+
+    def run(self, seconds: int, request: Callable[[Link, float], None] = Link.check) -> None:
+        """Make a request to the link in each second."""
+        for _ in range(seconds):
+            request(self.link, self.now)
+            self._pinger.schedule(self.link)
+            self._run_until(self.now + 1)
+
+    def _run_until(self, end: float) -> None:
+        while True:
+            ack_at = self._acks[0][0] if self._acks else math.inf
+            self.now = max(self.now, min(ack_at, self._pinger.get_timer(), end))
+            if self.now >= end:
+                return
+            if ack_at <= self.now:
+                self._pinger.acked(heapq.heappop(self._acks)[1], self.now)
+            self._pinger.handle_timer(self.now)
+
+
+def lossy(share: float, seed: int) -> Callable[[], float | None]:
+    rng = random.Random(seed)
+    return lambda: None if rng.random() < share else 0.001
+
+
+def test_a_check_of_a_working_link_is_one_ping() -> None:
+    wire = Wire(lambda: 0.001)
+    wire.run(5)
+    assert (wire.pings, wire.states) == (5, [])
+
+
+def test_a_silent_link_is_down_after_the_timeout_and_then_gets_one_ping_for_each_check() -> None:
+    wire = Wire(lambda: None)
+    wire.run(1)
+    assert wire.changes == [(pytest.approx(0.65), DOWN)]
+    before = wire.pings
+    wire.run(5)
+    assert wire.pings == before + 5
+
+
+def test_a_busy_host_extends_the_timeout() -> None:
+    wire = Wire(lambda: None)
+    wire.policy.patience = 3.0
+    wire.run(3)
+    assert wire.changes == [(pytest.approx(1.95), DOWN)]
+
+
+def test_a_link_that_is_down_recovers_with_the_first_check_that_is_answered() -> None:
+    wire = Wire(lambda: None)
+    wire.run(3)
+    wire.round_trip = lambda: 0.001
+    wire.run(1)
+    assert wire.changes[1:] == [(pytest.approx(3.05, abs=0.01), UP)]
+
+
+def test_one_answer_does_not_revive_a_link() -> None:
+    wire = Wire(lambda: None)
+    wire.run(2)
+    answers = iter([0.001])
+    wire.round_trip = lambda: next(answers, None)
+    wire.run(3)
+    assert wire.states == [DOWN]
+
+
+def test_a_short_outage_is_not_loss() -> None:
+    wire = Wire(lambda: None if wire.now < 0.55 else 0.001)
+    wire.run(5)
+    assert wire.states == []
+
+
+@pytest.mark.parametrize("share", [0.2, 0.36, 0.5])
+@pytest.mark.parametrize("seed", range(5))
+def test_a_lossy_link_is_found_and_stays_lossy(share: float, seed: int) -> None:
+    wire = Wire(lossy(share, seed))
+    wire.run(120)
+    assert wire.states[-1] is LOSSY
+    assert wire.changes[-1][0] < 40
+
+
+def test_a_single_gap_makes_a_link_lossy_only_in_a_strict_measurement() -> None:
+    for strictly, states in ((False, []), (True, [LOSSY])):
+        results = iter([0.001, None])
+        wire = Wire(lambda results=results: next(results, 0.001))
+        wire.run(1, lambda link, now, strictly=strictly: link.measure(now, strictly=strictly))
+        assert wire.states == states
+
+
+def test_a_lossy_link_recovers_after_many_answers_in_a_row() -> None:
+    wire = Wire(lossy(0.4, seed=1))
+    wire.run(30)
+    wire.round_trip, before = (lambda: 0.001), wire.pings
+    wire.run(5)
+    assert wire.states == [LOSSY, UP]
+    assert wire.pings - before >= CLEAN_ANSWERS - 2
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_latency_with_jitter_is_not_loss(seed: int) -> None:
+    rng = random.Random(seed)
+    wire = Wire(lambda: rng.uniform(0.05, 0.6))
+    wire.run(60, Link.measure)
+    assert wire.states == []
+
+
+def test_a_link_with_more_latency_than_the_timeout_is_up_once_its_acks_arrive() -> None:
+    wire = Wire(lambda: 3.0)
+    wire.run(60)
+    assert wire.changes == [(pytest.approx(0.65), DOWN), (pytest.approx(3.2), UP)]

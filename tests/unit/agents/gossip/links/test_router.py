@@ -1,0 +1,133 @@
+"""Rules of the routing that the judge's criteria do not state, on its simulated network."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.gossip.core.links.report import LinkProblem
+from podwire.agents.gossip.core.membership import PORT
+from podwire.agents.gossip.core.messages import Dead, emit_message
+from podwire.agents.gossip.core.serf.member import SerfMember
+from podwire.agents.gossip.core.streams import MemberState
+from podwire.agents.gossip.core.tags import emit_tags, parse_tags
+from tests.routing_judge.changes import Flow
+from tests.routing_judge.graph import Graph, both_ways
+from tests.routing_judge.host import FIRST_IP
+from tests.routing_judge.network import Network
+from tests.routing_judge.traffic import start_flow
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.agents.gossip.core.membership import Membership
+
+
+def started(nodes: int, *flows: tuple[int, int], **options: Any) -> Network:
+    """Return a full mesh whose grace period is over."""
+    network = Network(Graph(nodes), seed=1, **options)
+    network.start_all()
+    for source, target in flows:
+        start_flow(network, Flow(source, target))
+    run(network, 3 + 0.3 * nodes)
+    return network
+
+
+def run(network: Network, seconds: float) -> None:
+    network.run_until(network.now + seconds)
+
+
+def cut(network: Network, links: Iterable[tuple[int, int]]) -> None:
+    network.graph.cuts.update(both_ways([*links]))
+
+
+def member(network: Network, number: int) -> Membership:
+    return network.hosts[number].member
+
+
+def states_of(network: Network, name: str) -> set[MemberState]:
+    hosts = (host for host in network.hosts.values() if host.is_running)
+    return {host.member.member(name).state for host in hosts}
+
+
+def test_one_cut_costs_one_update_from_each_end_and_one_more_when_it_heals() -> None:
+    network = started(12, (3, 7))
+    cut(network, [(3, 7)])
+    run(network, 20)
+    assert member(network, 3).link_problems == {"node-7": LinkProblem.DOWN}
+    assert member(network, 7).path_to("node-3") == ["node-0"]
+    assert network.link_updates == 2
+    network.graph.cuts.clear()
+    run(network, 2)
+    assert network.link_updates == 4
+    assert not any(host.member.next_hops for host in network.hosts.values())
+
+
+def test_a_line_is_found_without_any_traffic() -> None:
+    network = started(6)
+    cut(network, (pair for pair in itertools.combinations(range(6), 2) if pair[1] > pair[0] + 1))
+    run(network, 5)
+    assert member(network, 0).path_to("node-5") == ["node-1", "node-2", "node-3", "node-4"]
+    assert member(network, 5).next_hops == {f"node-{number}": "node-4" for number in range(4)}
+
+
+def test_three_deaths_under_traffic_cause_no_link_update() -> None:
+    network = started(10, *itertools.combinations(range(10), 2))
+    for number in (2, 5, 6):
+        network.kill(number)
+    run(network, 9)
+    assert states_of(network, "node-5") == {MemberState.DEAD}
+    assert network.link_updates == 0
+
+
+def test_the_hub_of_a_star_notices_the_death_of_any_leaf_quickly() -> None:
+    network = started(12)
+    cut(network, itertools.combinations(range(1, 12), 2))
+    run(network, 8)
+    network.kill(7)
+    run(network, 3.5)
+    assert states_of(network, "node-7") == {MemberState.SUSPECT}
+
+
+def test_a_death_without_a_suspicion_is_only_a_suspicion() -> None:
+    network = started(4)
+    target = member(network, 1).own
+    death = emit_message(Dead(target.incarnation, target.name, "node-2"))
+    member(network, 0).receive_datagram(death, FIRST_IP + 2, PORT, now=network.now)
+    assert member(network, 0).member("node-1").state is MemberState.SUSPECT
+    run(network, 2)
+    assert states_of(network, "node-1") == {MemberState.ALIVE}
+
+
+def test_new_tags_keep_the_link_report() -> None:
+    network = started(3, (0, 1))
+    cut(network, [(0, 1)])
+    run(network, 3)
+    tags = parse_tags(member(network, 0).own.meta)
+    report = tags.pop("links")
+    member(network, 0).set_meta(emit_tags({**tags, "zone": "a"}))
+    run(network, 2)
+    seen = parse_tags(member(network, 1).member("node-0").meta)
+    assert (seen["zone"], seen["links"]) == ("a", report)
+
+
+def test_an_agent_shows_that_a_node_lives_but_relays_no_packets() -> None:
+    def create(name: str, ip: int, **options: Any) -> SerfMember:
+        options["expected"] = [
+            record._replace(meta=b"agent") if record.name == "node-0" else record
+            for record in options["expected"]
+        ]
+        if name == "node-0":
+            options |= {"meta": b"agent", "routes": False}
+        return SerfMember(name, ip, **options)
+
+    network = started(4, (1, 2), member_class=create)
+    failed = []
+    network.on_state = lambda observer, node, record: failed.append(record.state)
+    cut(network, [(1, 2)])
+    run(network, 3)
+    assert member(network, 1).next_hops == {"node-2": "node-3"}
+    cut(network, [(2, 3)])
+    run(network, 40)
+    assert member(network, 1).next_hops == {}
+    assert MemberState.DEAD not in failed

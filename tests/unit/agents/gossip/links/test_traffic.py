@@ -1,0 +1,26 @@
+"""Which counters show a busy neighbor, and which a silent one."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.agents.gossip.core.links.traffic import TrafficWatch
+
+
+@pytest.mark.parametrize(
+    ("counters", "busy", "silent"),
+    [
+        pytest.param([(1, 1), (2, 2), (3, 3)], [0, 1, 2], [], id="answered"),
+        pytest.param([(1, 0), (1, 1), (1, 1)], [0], [], id="answered late"),
+        pytest.param([(1, 0), (1, 0), (1, 0), (1, 0)], [0], [1], id="one lost packet"),
+        pytest.param([(1, 0), (2, 0), (3, 0), (4, 0)], [0, 1, 2, 3], [1, 3], id="one-way"),
+        pytest.param([(0, 1), (0, 1), (0, 1)], [], [], id="only received"),
+    ],
+)
+def test_a_neighbor_is_silent_if_it_sends_nothing_after_a_packet(
+    counters: list[tuple[int, int]], busy: list[int], silent: list[int]
+) -> None:
+    watch = TrafficWatch()
+    seen = [watch.observe({7: pair}, now=0.2 * step) for step, pair in enumerate(counters)]
+    assert [step for step, each in enumerate(seen) if each.busy == [7]] == busy
+    assert [step for step, each in enumerate(seen) if each.silent == [7]] == silent
