@@ -21,6 +21,7 @@ from podwire.agents.gossip.core.events import MemberChanged, MemberForgotten, Na
 from podwire.agents.gossip.core.member import Member, Suspicion, emit_alive
 from podwire.agents.gossip.core.messages import Alive, Dead, Suspect, emit_message
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
+from podwire.agents.gossip.core.tags import lacks_only_links
 
 if TYPE_CHECKING:
     from collections import deque
@@ -206,7 +207,8 @@ class MemberTable:
         known_incarnation = 0 if member is None else member.record.incarnation
         if message.incarnation > known_incarnation + MAX_AHEAD or not name or not message.ip:
             return
-        if member is not None and message.incarnation <= known_incarnation:
+        is_correction = member is not None and self._corrects_plan(member.record, message)
+        if member is not None and message.incarnation <= known_incarnation and not is_correction:
             known = member.record
             has_moved = (known.ip, known.port) != (message.ip, message.port)
             if not (has_moved or member.is_gone or name == self.own_name):
@@ -254,7 +256,7 @@ class MemberTable:
                 self._refute(record.incarnation, "")
             return
         # A member that is long gone, or left for another address, starts with a new record.
-        if record.incarnation <= known.incarnation and not (is_past or has_moved):
+        if record.incarnation <= known.incarnation and not (is_past or has_moved or is_correction):
             return
         was_gone = member.is_gone
         self._drop_suspicion(member)
@@ -263,6 +265,15 @@ class MemberTable:
         self._awaited.discard(name)
         sent_to_all = by_itself and name in self._planned and self.notifies_all
         self._send_alive(record, sent_to_all=sent_to_all, has_arrived=was_gone)
+
+    def _corrects_plan(self, known: MemberRecord, message: Alive) -> bool:
+        """True if a planned record wrongly assumes that its node advertises its links.
+
+        A node that does so after all refutes the correction.
+        """
+        is_first = message.incarnation == known.incarnation == 1
+        is_planned = is_first and known.state is MemberState.ALIVE and known.name in self._planned
+        return is_planned and lacks_only_links(message.meta, known.meta)
 
     def suspect(self, message: Suspect, now: float, asked: tuple[str, ...] = ()) -> None:
         """Handle a report that a member does not respond."""

@@ -56,6 +56,14 @@ def parse_tags(meta: bytes) -> dict[str, str]:
         raise GossipMessageError(f"tags: {tags!r:.80} are not strings") from None
 
 
+def lacks_only_links(meta: bytes, planned: bytes) -> bool:
+    """True if ``meta`` is what a node of an earlier release has in place of a ``planned`` one."""
+    if len(meta) >= len(planned) or not NodeTags.are_in(planned):
+        return False
+    tags = parse_tags(planned)
+    return tags.pop(LINKS, None) is not None and meta == emit_tags(tags)
+
+
 class NodeTags(NamedTuple):
     """The tags of a node of a cluster; ``pods`` are the subnets of its pods, if it has any yet."""
 
