@@ -133,6 +133,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
         """
         if self._socket is None or self._gate.holds(self.update):
             return
+        self._member.note_time(self._loop.time())
         while (event := self._member.next_event()) is not None:
             if isinstance(event, StreamWanted):
                 self._start_stream(event)
@@ -198,7 +199,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
                 await self._carry(wanted.exchange, reader, writer)
         except OSError as error:
             # Members that are down are tried again and again.
-            self._log.debug("%s:%s: %s", format_ip(wanted.ip), wanted.port, error)
+            self._log.debug("%s:%s: %s", format_ip(wanted.ip), wanted.port, str(error) or "timeout")
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         host, port = writer.get_extra_info("peername")[:2]

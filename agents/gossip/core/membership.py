@@ -279,6 +279,10 @@ class Membership:
         alone = not self._selection.live(1)
         return self._table.is_leaving and (alone or self.own.name not in self._updates)
 
+    def note_time(self, now: float) -> None:
+        """Tell the time after a command that takes none, so that no pause is inferred from it."""
+        self._own_time(now)
+
     def _own_time(self, now: float) -> float:
         """The member's own time, which is paused while it does not run."""
         if not self._settings.extensions:
