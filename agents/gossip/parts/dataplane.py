@@ -60,10 +60,10 @@ class Tunnel:
         """Create the device."""
         self._linux.link_add(self.name, "ipip", mtu=self.mtu)
 
-    def packets_sent(self) -> int:
-        """Return how many packets the device has sent to all nodes."""
+    def packets(self) -> tuple[int, int]:
+        """Return how many packets the device has sent and received."""
         device = self._linux.link_table.by_name.get(self.name)
-        return 0 if device is None else device.tx.packets
+        return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
 
     def send_raw(self, packet: bytes, node: int) -> None:
         """Encapsulate a packet and send it to the node with this address, without any route."""

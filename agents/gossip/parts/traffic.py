@@ -22,7 +22,7 @@ class Counters(Protocol):
     """The packet counters of one tunnel."""
 
     def read(self, peers: Collection[int]) -> dict[int, tuple[int, int]]:
-        """Return the packets sent to and received from the peers that were sent any."""
+        """Return the packets sent to and received from the peers that had any."""
 
 
 class IpipCounters:
@@ -76,4 +76,5 @@ class VxlanCounters:
                 self._sent[destination] += packets - counted
             elif source in peers:
                 self._received[source] += packets - counted
-        return {peer: (sent, self._received[peer]) for peer, sent in self._sent.items()}
+        active = sorted(self._sent.keys() | self._received.keys())
+        return {peer: (self._sent[peer], self._received[peer]) for peer in active}

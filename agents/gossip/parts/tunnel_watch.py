@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.gossip.core.links.counters import CorrectedCounters, Reading
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.wire import ip, udp
@@ -57,6 +58,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._receive = receive
         self._update = update
         self._loop = asyncio.get_running_loop()
+        self._counters = {family: CorrectedCounters() for family in tunnels}
         self._sent = dict.fromkeys(tunnels, 0)
         self._busy_until = dict.fromkeys(tunnels, 0.0)
         self._timer: asyncio.TimerHandle | None = None
@@ -81,12 +83,13 @@ class TunnelWatch(asyncio.DatagramProtocol):
         now = self._loop.time()
         nodes = self._routes.names
         for family, tunnel in self._tunnels.items():
-            sent = tunnel.packets_sent()
+            sent, received = tunnel.packets()
             if sent != self._sent[family]:
                 self._sent[family], self._busy_until[family] = sent, now + BUSY_S
             if now < self._busy_until[family]:
-                counters = tunnel.counters.read(nodes)
-                by_name = {nodes[peer]: pair for peer, pair in counters.items() if peer in nodes}
+                reading = Reading((sent, received), tunnel.counters.read(nodes))
+                counters = self._counters[family].update(reading, nodes, now)
+                by_name = {nodes[peer]: pair for peer, pair in counters.items()}
                 self._member.observe_traffic(by_name, now=now, family=family)
         if self._timer is not None:
             self._timer.cancel()

@@ -3,7 +3,8 @@
 Every node assumes a full mesh, and advertises only its exceptions.  A healthy cluster therefore
 sends and computes nothing for routing.  docs/gossip.md explains the protocol.
 
-- ``traffic`` notices neighbors that receive pod packets and send none back.
+- ``traffic`` notices neighbors that receive pod packets and send none back, from
+  ``counters``.
 - ``link`` decides from pings whether one link is up, lossy or down; ``pinger`` sends the pings.
 - ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
   tunnels and the relays that carry traffic.
