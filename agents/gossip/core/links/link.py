@@ -3,7 +3,7 @@
 A link is pinged only on request, and then for as long as its state is in doubt:
 
 - **Silence.**  Unanswered pings are repeated.  If none is answered within the timeout, the link is
-  down.  It is up again after three answers in a row.
+  down.  It is up again after several answers in a row.
 - **Loss.**  Unanswered pings between two answered ones are a gap, however many they are, so a short
   outage does not look like loss.  After a gap the link is measured: each further gap raises a
   score, and each answer lowers it a little.  The link becomes lossy at the upper bound of the
@@ -33,8 +33,6 @@ MEASURING_PINGS: Final = 26
 GAP_SCORE: Final = 8
 LOSSY_SCORE: Final = 4 * GAP_SCORE
 CLEAN_SCORE: Final = -2 * GAP_SCORE
-# The answers in a row after which a link that was down is up.
-RECOVERY_ANSWERS: Final = 3
 # The answers in a row after which a lossy link is pinged quickly, to see whether it has recovered.
 PROMISING_ANSWERS: Final = 2
 # The pings that a link remembers, and so the longest silence of a very lossy link, in retries.
@@ -70,12 +68,13 @@ class LinkPolicy:
     """What the links of one node share.
 
     ``patience`` multiplies the timeouts on a busy host.  ``clean_answers`` is how many
-    answers in a row prove that a link is not lossy.
+    answers in a row prove that a link is not lossy, and ``recovery_answers`` that it is not down.
     """
 
     timeout_s: float
     patience: float = 1.0
     clean_answers: int = 0
+    recovery_answers: int = 3
 
     @classmethod
     def of(cls, settings: GossipSettings) -> LinkPolicy:
@@ -175,7 +174,7 @@ class Link:
     def _retry_s(self) -> float:
         is_sparing = self._is_sparing and not self._longest_gap
         retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
-        return max(retry_s, self.round_trip_s / 4)
+        return retry_s if self.is_measuring else max(retry_s, self.round_trip_s / 4)
 
     @property
     def _shortest_pause_s(self) -> float:
@@ -280,7 +279,7 @@ class Link:
         self._streak += 1
         is_clean = self._streak >= self._policy.clean_answers
         if self.state is LinkState.DOWN:
-            if self._streak >= RECOVERY_ANSWERS:
+            if self._streak >= self._policy.recovery_answers:
                 self._become(LinkState.UP)
         elif self.state is LinkState.LOSSY:
             if is_clean:

@@ -36,6 +36,10 @@ RETEST_BATCH: Final = 4
 RETEST_PAUSE_S: Final = 1 / 3
 # A silence that began within this many timeouts is not yet explained by a death and a restart.
 FRESH_TIMEOUTS: Final = 4
+# The answers in a row after which a link that was down is up.  Few could be luck on a very lossy
+# link; many are expensive when many links recover together.
+FEWEST_RECOVERY_ANSWERS: Final = 3
+MOST_RECOVERY_ANSWERS: Final = 10
 # A survey's result is trusted for this long.
 SURVEY_VALID_S: Final = 30.0
 
@@ -91,7 +95,7 @@ class LinkMonitor:
         self._survey = Survey(self._measure_strictly, rng)
         self._surveyed_at = -math.inf
         self._advertised_lossy: frozenset[int] = frozenset()
-        self._count_lossy()
+        self._update_policy()
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -138,7 +142,9 @@ class LinkMonitor:
     def lossy_links(self) -> frozenset[int]:
         """Return the links to advertise as lossy."""
         if self._survey.is_running:
-            self._advertised_lossy &= self.lossy
+            # A link that is avoided already stays so.
+            avoided = self._advertised_lossy | self._graph.report(self._graph.own).down
+            self._advertised_lossy = avoided & self.lossy
         elif self._has_clean_link():
             self._advertised_lossy = frozenset(self.lossy)
         else:
@@ -225,7 +231,7 @@ class LinkMonitor:
         if link.state is not LinkState.UP:
             self.down.discard(address)
             self.lossy.discard(address)
-            self._count_lossy()
+            self._update_policy()
             self.has_news = True
 
     def _link(self, address: int) -> Link:
@@ -290,7 +296,7 @@ class LinkMonitor:
             if not self._survey.is_running and now - self._surveyed_at > SURVEY_VALID_S:
                 self._surveyed_at = now
                 self._survey.start(self.neighbors() - self.lossy, now)
-        self._count_lossy()
+        self._update_policy()
         if link.state is not LinkState.UP and address not in self._retests:
             self._retests.append(address)
             self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
@@ -300,9 +306,12 @@ class LinkMonitor:
             self._retest_all(now)
             self._listener.link_recovered(address, now)
 
-    def _count_lossy(self) -> None:
+    def _update_policy(self) -> None:
         neighbors = len(self._graph.nodes) - 1 - len(self.down)
         self._policy.clean_answers = clean_answers(len(self.lossy), max(neighbors, len(self.lossy)))
+        self._policy.recovery_answers = max(
+            FEWEST_RECOVERY_ANSWERS, MOST_RECOVERY_ANSWERS - len(self.down) // 4
+        )
         if not self.lossy:
             self._surveyed_at = -math.inf
 
