@@ -25,9 +25,11 @@ ANIMATION: Final = ROOT / "docs/img/gossip.gif"
 MAX_BYTES: Final = 1_000_000
 COLORS: Final = 32
 SHADES: Final = 12
-FRAME_S: Final = 0.4
+FRAME_S: Final = 0.5
 # A step with more frames is shown faster.
-MAX_STEP_FRAMES: Final = 12
+MAX_STEP_FRAMES: Final = 8
+# The size differs from run to run.  While it is too large, one frame in this many is left out.
+THINNING: Final = 10
 # Only this long after each notable event is shown; the idle time between them is skipped.
 SHOWN_S: Final = 1.5
 # The last frame of a step stays, so that its text can be read.
@@ -117,13 +119,24 @@ def encode(frames: list[tuple[Image.Image, float]]) -> bytes:
     return file.getvalue()
 
 
+def encode_within_limit(frames: list[tuple[Image.Image, float]]) -> bytes:
+    """Return a GIF below MAX_BYTES, if that is possible with the last frame of each step."""
+    while len(data := encode(frames)) >= MAX_BYTES:
+        passing = [index for index, (_, duration) in enumerate(frames) if duration != HOLD_S]
+        if not passing:
+            break
+        frames = [frame for index, frame in enumerate(frames) if index not in passing[::THINNING]]
+    return data
+
+
 def main() -> None:
     """Write the animation."""
     if not CHROMIUM:
         sys.exit("Chromium is not installed")
     with tempfile.TemporaryDirectory(prefix="pw-", ignore_cleanup_errors=True) as directory:
         recording = asyncio.run(record(Path(directory)))
-        data = encode(asyncio.run(render(recording, Path(directory, "browser"))))
+        frames = asyncio.run(render(recording, Path(directory, "browser")))
+    data = encode_within_limit(frames)
     if len(data) >= MAX_BYTES:
         sys.exit(f"the animation has {len(data)} bytes, expected fewer than {MAX_BYTES}")
     ANIMATION.write_bytes(data)
