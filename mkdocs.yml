@@ -70,6 +70,7 @@ nav:
       - workloads.md
   - Network:
       - networks.md
+      - gossip.md
       - racks.md
       - dns.md
       - ipv6.md
