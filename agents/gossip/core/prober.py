@@ -207,6 +207,10 @@ class Prober:
 
     def _ping_indirectly(self, seq: int, probe: _Probe, now: float) -> None:
         own, member, links = self._table.own, probe.member, self._selection.links
+        if links.is_slow(member):
+            # The ack is probably on its way, and the link's own test waits long enough for it.
+            links.probe_missed(member, now)
+            return
         probe.helpers = self._selection.helpers(member)
         wants_nack = self._settings.local_health
         request = IndirectPing(

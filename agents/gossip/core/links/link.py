@@ -174,7 +174,7 @@ class Link:
     def _retry_s(self) -> float:
         is_sparing = self._is_sparing and not self._longest_gap
         retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
-        return retry_s if self.is_measuring else max(retry_s, self.round_trip_s / 4)
+        return retry_s if self.is_measuring else max(retry_s, self.round_trip_s / 8)
 
     @property
     def _shortest_pause_s(self) -> float:
@@ -185,6 +185,11 @@ class Link:
         """The silence that means down; loss explains a longer one."""
         retries = min(MAX_PENDING, 10 + 4 * self._longest_gap) if self._longest_gap else 0
         return self._timeout_s * self._tolerance + retries * self._policy.retry_s
+
+    @property
+    def _is_counting(self) -> bool:
+        """True while the verdict depends on a series of pings."""
+        return self.is_measuring or self.state is not LinkState.UP
 
     @property
     def _is_down_and_silent(self) -> bool:
@@ -203,7 +208,9 @@ class Link:
         if self._is_down_and_silent:
             return math.inf
         if self.silent_since is not None:
-            return self.pinged_at + self._retry_s
+            # A check does not repeat its first ping before the ack can have arrived.
+            expected_at = self.silent_since + (0.0 if self._is_counting else self.round_trip_s)
+            return max(self.pinged_at, expected_at) + self._retry_s
         if self._has_open_gap:
             return math.inf
         is_promising = self.state is LinkState.LOSSY and self._streak >= PROMISING_ANSWERS

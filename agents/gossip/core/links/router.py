@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.events import PathChanged
@@ -92,7 +91,7 @@ class Router:
         self._advertiser = Advertiser(graph, self._links, self._tunnels)
         self.knowledge = RoutingKnowledge(graph, self._links)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
-        self._traffic: defaultdict[int, TrafficWatch] = defaultdict(TrafficWatch)
+        self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
         # The report that caused the current sweep.  Its pings pass it on to the other nodes that
         # it names, which flooding may miss until they have reported their own links.
         self._alarm = b""

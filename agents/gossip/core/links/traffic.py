@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
 # How long a neighbor may stay silent after a packet was sent to it.
 SILENT_S: Final = 0.15
@@ -29,7 +29,9 @@ class _Neighbor:
 class TrafficWatch:
     """Compares the packet counters of one tunnel with their previous values."""
 
-    def __init__(self) -> None:
+    def __init__(self, round_trip_s: Callable[[int], float]) -> None:
+        """``round_trip_s`` returns the latency of the link to a neighbor."""
+        self._round_trip_s = round_trip_s
         self._neighbors: dict[int, _Neighbor] = {}
 
     def observe(self, counters: Mapping[int, tuple[int, int]], now: float) -> Observation:
@@ -45,7 +47,7 @@ class TrafficWatch:
                 neighbor.silent_since = None
             elif neighbor.silent_since is None:
                 neighbor.silent_since = now if has_sent else None
-            elif now - neighbor.silent_since >= SILENT_S:
+            elif now - neighbor.silent_since >= SILENT_S + self._round_trip_s(address):
                 neighbor.silent_since = None
                 found.silent.append(address)
             neighbor.sent, neighbor.received = sent, received

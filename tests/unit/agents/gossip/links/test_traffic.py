@@ -20,7 +20,13 @@ from podwire.agents.gossip.core.links.traffic import TrafficWatch
 def test_a_neighbor_is_silent_if_it_sends_nothing_after_a_packet(
     counters: list[tuple[int, int]], busy: list[int], silent: list[int]
 ) -> None:
-    watch = TrafficWatch()
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
     seen = [watch.observe({7: pair}, now=0.2 * step) for step, pair in enumerate(counters)]
     assert [step for step, each in enumerate(seen) if each.busy == [7]] == busy
     assert [step for step, each in enumerate(seen) if each.silent == [7]] == silent
+
+
+def test_a_slow_link_may_be_silent_for_its_round_trip() -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.6)
+    silent = [bool(watch.observe({7: (1, 0)}, now=0.2 * step).silent) for step in range(5)]
+    assert silent == [False, False, False, False, True]
