@@ -24,7 +24,7 @@ _GROUPS: Final = {
     "Learn and experiment": {
         "demo": "run a short demonstration on a temporary cluster",
         "learn": "repair a broken cluster in a guided lesson",
-        "compare": "run one failure scenario on several pod networks and compare the results",
+        "compare": "compare pod networks in a failure scenario or on topologies",
     },
     "Check your manifests": {
         "reach": "list the connections that manifests allow, and what a change opens or closes",
