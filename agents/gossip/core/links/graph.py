@@ -31,10 +31,8 @@ class Graph:
         self._last_hops: dict[int, int] | None = None
         # The first relay to each node that is reachable, but not directly.
         self.next_hops: dict[int, int] = {}
-        # The nodes that have no path, or only one through a suspected relay.
+        # The nodes that have no path.
         self.cut_off: set[int] = set()
-        # The other nodes that are not reached directly.
-        self.reached_by_detour: set[int] = set()
 
     def update(self, name: str, record: MemberRecord | None) -> int:
         """Apply a member's new record, or its removal; return an address that it has given up."""
@@ -136,9 +134,8 @@ class Graph:
     # -- paths -------------------------------------------------------------------------------------
 
     def compute_paths(self) -> None:
-        """Update ``next_hops``, ``cut_off`` and ``reached_by_detour``."""
-        self.next_hops, self._last_hops = {}, None
-        self.cut_off, self.reached_by_detour = set(), set()
+        """Update ``next_hops`` and ``cut_off``."""
+        self.next_hops, self.cut_off, self._last_hops = {}, set(), None
         if self.is_full_mesh or self.own not in self.nodes:
             return
         self._last_hops = last_hops(
@@ -146,13 +143,8 @@ class Graph:
         )
         self.cut_off = self.nodes.keys() - self._last_hops.keys() - {self.own}
         for node, previous in self._last_hops.items():
-            if previous == self.own:
-                continue
-            self.next_hops[node] = self.next_hops.get(previous, previous)
-            if previous in self.suspected or previous in self.cut_off:
-                self.cut_off.add(node)
-            else:
-                self.reached_by_detour.add(node)
+            if previous != self.own:
+                self.next_hops[node] = self.next_hops.get(previous, previous)
 
     def relays_to(self, address: int) -> list[int]:
         """Return the relays on the path to a node, in order."""

@@ -38,7 +38,7 @@ class RoutingKnowledge(LinkKnowledge):
         return self._links.is_slow(member.ip)
 
     def is_probed_by_others(self, member: MemberRecord) -> bool:
-        return self.is_down(member) and member.ip in self._graph.reached_by_detour
+        return self.is_down(member) and member.ip in self._graph.next_hops
 
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         nodes = self._graph.nodes
