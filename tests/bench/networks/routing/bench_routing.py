@@ -16,7 +16,6 @@ import functools
 import os
 import statistics
 import sys
-import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.networks.routing import babel_network
@@ -73,25 +72,26 @@ async def run_trial(system: System, graph: Graph, busy: asyncio.Semaphore) -> Re
 
         async with busy, running_echoes(network) as echoes:
             await _until_mesh_delivers(echoes, graph)
-            began = time.monotonic()
+            began = asyncio.get_running_loop().time()
             await network.cut(graph.cuts)
             recovery_s = await echoes.until_stable(began, RECOVERY_LIMIT_S)
         return Result(recovery_s, healthy_traffic, await _idle_traffic(network))
 
 
 async def _until_mesh_delivers(echoes: Echoes, graph: Graph) -> None:
-    if await echoes.until_stable(time.monotonic(), RECOVERY_LIMIT_S) is None:
-        raise RuntimeError(f"{graph.name}: echoes are lost before any link is cut")
+    if await echoes.until_stable(asyncio.get_running_loop().time(), RECOVERY_LIMIT_S) is None:
+        raise RuntimeError(f"{graph.name}: echoes are lost without a cut; is the host overloaded?")
 
 
 async def _idle_traffic(network: Network) -> float:
     """Return the bytes per second that a node sends on average, without echoes."""
+    loop = asyncio.get_running_loop()
 
     async def of_node(node: int) -> float:
-        before, began = int(await network.read_file(node, _SENT_BYTES)), time.monotonic()
+        before, began = int(await network.read_file(node, _SENT_BYTES)), loop.time()
         await asyncio.sleep(IDLE_S)
         sent = int(await network.read_file(node, _SENT_BYTES)) - before
-        return sent / (time.monotonic() - began)
+        return sent / (loop.time() - began)
 
     return statistics.mean(await asyncio.gather(*map(of_node, range(len(network.addresses)))))
 

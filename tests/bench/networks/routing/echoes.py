@@ -5,22 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import math
 import struct
-import time
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
 PORT: Final = 7007
-# Each pair exchanges one echo in this time, which is also the resolution of the result.
-PERIOD_S: Final = 0.25
-# A network has recovered when it has answered every echo for this long.
-STABLE_S: Final = 5.0
+# The time between the echoes of a pair that delivers.  More traffic would overload a busy host.
+PERIOD_S: Final = 1.0
+# An unanswered echo is followed by another one this soon, which is the resolution of the result.
+RETRY_S: Final = 0.2
 # An echo counts as lost if it has no reply after this time.
 TIMEOUT_S: Final = 1.0
-_STABLE_ROUNDS: Final = round(STABLE_S / PERIOD_S)
-# Whether the message is a reply, and the number of its round.
+# A network has recovered when it has answered every echo for this long.
+STABLE_S: Final = 5.0
+# Whether the message is a reply, and the number of its echo.
 _MESSAGE: Final = struct.Struct("!?I")
 
 
@@ -35,20 +37,22 @@ class Endpoints(Protocol):
         """Open a UDP socket at a node's address, and return its transport."""
 
 
-class _Round:
-    """One echo for each pair."""
+def _now() -> float:
+    return asyncio.get_running_loop().time()
 
-    def __init__(self) -> None:
-        self.sent_at = time.monotonic()
-        self.answered: set[tuple[int, str]] = set()
+
+@dataclass
+class _Echo:
+    pair: tuple[int, int]
+    sent_at: float
+    is_answered: bool = False
 
 
 class _Responder(asyncio.DatagramProtocol):
     """Replies to requests, and records the replies that one node receives."""
 
-    def __init__(self, node: int, rounds: list[_Round]) -> None:
-        self._node = node
-        self._rounds = rounds
+    def __init__(self, echoes: Sequence[_Echo]) -> None:
+        self._echoes = echoes
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
@@ -57,39 +61,52 @@ class _Responder(asyncio.DatagramProtocol):
         is_reply, number = _MESSAGE.unpack(data)
         if not is_reply:
             self._transport.sendto(_MESSAGE.pack(True, number), addr)
-        elif time.monotonic() - self._rounds[number].sent_at <= TIMEOUT_S:
-            self._rounds[number].answered.add((self._node, addr[0]))
+        elif _now() - self._echoes[number].sent_at <= TIMEOUT_S:
+            self._echoes[number].is_answered = True
 
 
 class Echoes:
-    """The rounds of echoes so far.  A reply proves that both directions of a pair deliver."""
+    """The echoes so far.  A reply proves that both directions of a pair deliver."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
         self._addresses = addresses
-        self._pairs = list(itertools.combinations(range(len(addresses)), 2))
-        self.rounds: list[_Round] = []
+        self._echoes: list[_Echo] = []
+        self.pairs = list(itertools.combinations(range(len(addresses)), 2))
 
-    async def send(self, transports: Sequence[Any]) -> None:
-        """Send rounds until cancelled."""
+    def responder(self) -> asyncio.DatagramProtocol:
+        """Create the protocol of a node's socket."""
+        return _Responder(self._echoes)
+
+    async def send(self, pair: tuple[int, int], transport: Any) -> None:
+        """Send a pair's echoes from the socket of its first node, until cancelled."""
+        target = (self._addresses[pair[1]], PORT)
+        await asyncio.sleep(PERIOD_S * self.pairs.index(pair) / len(self.pairs))
         while True:
-            request = _MESSAGE.pack(False, len(self.rounds))
-            self.rounds.append(_Round())
-            for source, target in self._pairs:
-                transports[source].sendto(request, (self._addresses[target], PORT))
-            await asyncio.sleep(PERIOD_S)
+            echo = _Echo(pair, _now())
+            transport.sendto(_MESSAGE.pack(False, len(self._echoes)), target)
+            self._echoes.append(echo)
+            await asyncio.sleep(RETRY_S)
+            if echo.is_answered:
+                await asyncio.sleep(PERIOD_S - RETRY_S)
 
     async def until_stable(self, since: float, limit_s: float) -> float | None:
-        """Return the seconds from ``since`` to the first round of a stable period, or None."""
-        while time.monotonic() < since + limit_s + STABLE_S:
+        """Return the seconds from ``since`` until all pairs deliver, or None after ``limit_s``."""
+        while _now() < since + limit_s + STABLE_S + TIMEOUT_S:
             await asyncio.sleep(PERIOD_S)
-            complete: list[_Round] = []
-            for each in self.rounds:
-                if each.sent_at < since:
-                    continue
-                complete = [*complete, each] if len(each.answered) == len(self._pairs) else []
-                if len(complete) > _STABLE_ROUNDS:
-                    return complete[0].sent_at - since
+            decided_until = _now() - TIMEOUT_S
+            recovered_at = self._recovered_at(since, decided_until)
+            if recovered_at + STABLE_S <= decided_until:
+                return recovered_at - since
         return None
+
+    def _recovered_at(self, since: float, until: float) -> float:
+        """Return when the last pair sent the first of its answered echoes that no loss follows."""
+        delivers_from = dict.fromkeys(self.pairs, math.inf)
+        for echo in self._echoes:
+            if since <= echo.sent_at <= until:
+                earliest = min(delivers_from[echo.pair], echo.sent_at)
+                delivers_from[echo.pair] = earliest if echo.is_answered else math.inf
+        return max(delivers_from.values())
 
 
 @contextlib.asynccontextmanager
@@ -99,11 +116,9 @@ async def running_echoes(network: Endpoints) -> AsyncIterator[Echoes]:
     async with contextlib.AsyncExitStack() as stack:
         transports = []
         for node in range(len(network.addresses)):
-            transport = await network.listen(
-                node, PORT, lambda node=node: _Responder(node, echoes.rounds)
-            )
-            stack.callback(transport.close)
-            transports.append(transport)
+            transports.append(await network.listen(node, PORT, echoes.responder))
+            stack.callback(transports[node].close)
         group = await stack.enter_async_context(asyncio.TaskGroup())
-        stack.callback(group.create_task(echoes.send(transports)).cancel)
+        for pair in echoes.pairs:
+            stack.callback(group.create_task(echoes.send(pair, transports[pair[0]])).cancel)
         yield echoes
