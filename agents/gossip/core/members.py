@@ -48,6 +48,8 @@ _SETTLED: Final = (MemberState.ALIVE, MemberState.LEFT)
 # How long expected members may take to start, and how much longer for each: they share a host.
 START_S: Final = 2.0
 START_EACH_S: Final = 0.3
+# The additional time for a refutation that must cross very slow links: the longest round trip.
+DISTANT_S: Final = 10.0
 
 
 class Change(NamedTuple):
@@ -76,6 +78,8 @@ class MemberTable:
         expected: Collection[MemberRecord] = (),
     ) -> None:
         self.own_name = own.name
+        # The members that get DISTANT_S more to refute a suspicion.
+        self.distant: set[str] = set()
         # What has changed since the owner last emptied this list.
         self.changes: list[Change] = []
         self.is_leaving = False
@@ -390,9 +394,13 @@ class MemberTable:
 
     # -- time --------------------------------------------------------------------------------------
 
+    def deadline(self, name: str) -> float:
+        """Return when a suspected member will be declared dead."""
+        return self._suspicions[name].until + (DISTANT_S if name in self.distant else 0.0)
+
     def get_timer(self) -> float | None:
         """When the next suspicion times out."""
-        return min((s.until for s in self._suspicions.values()), default=None)
+        return min(map(self.deadline, self._suspicions), default=None)
 
     def handle_timer(self, now: float) -> None:
         """Declare those dead that did not refute in time."""
@@ -401,8 +409,8 @@ class MemberTable:
             if self.own.incarnation > 1 and not self.is_leaving:
                 # Members that started after the last broadcast do not know it.
                 self._send_alive(self.own)
-        for name, suspicion in list(self._suspicions.items()):
-            if suspicion.until <= now:
+        for name in list(self._suspicions):
+            if self.deadline(name) <= now:
                 self.dead(Dead(self._members[name].record.incarnation, name, self.own_name), now)
 
     def _drop_suspicion(self, member: Member) -> None:

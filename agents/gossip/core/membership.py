@@ -203,9 +203,8 @@ class Membership:
         suspicion, missed_s = self._table.suspicion(name), self._time.missed_s
         if suspicion is None:
             return None
-        return replace(
-            suspicion, since=suspicion.since + missed_s, until=suspicion.until + missed_s
-        )
+        until = self._table.deadline(name)
+        return replace(suspicion, since=suspicion.since + missed_s, until=until + missed_s)
 
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Random live members other than this one and ``besides``."""

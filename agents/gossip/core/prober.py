@@ -207,8 +207,8 @@ class Prober:
 
     def _ping_indirectly(self, seq: int, probe: _Probe, now: float) -> None:
         own, member, links = self._table.own, probe.member, self._selection.links
-        if links.is_slow(member):
-            # The ack is probably on its way, and the link's own test waits long enough for it.
+        if links.is_unreliable(member):
+            # The link's own test waits long enough, and leads to a probe if the link is down.
             links.probe_missed(member, now)
             return
         probe.helpers = self._selection.helpers(member)
@@ -254,7 +254,7 @@ class Prober:
             self._next_at = now
         if member.name in self._table.claims:
             self._table.not_found(member.name, now)
-        elif not self._table.is_awaited(member.name, now) and not links.is_slow(member):
+        elif not self._table.is_awaited(member.name, now) and not links.is_unreliable(member):
             accusation = Suspect(member.incarnation, member.name, self._table.own_name)
             self._table.suspect(accusation, now, tuple(helper.name for helper in probe.helpers))
 

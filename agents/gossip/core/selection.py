@@ -28,8 +28,8 @@ class LinkKnowledge:
         """True unless the link to a member is broken or in doubt."""
         return True
 
-    def is_slow(self, member: MemberRecord) -> bool:
-        """True if the link to a member works, but its latency explains a missed ack."""
+    def is_unreliable(self, member: MemberRecord) -> bool:
+        """True if the link to a member works, but its latency or loss explains a missed ack."""
         return False
 
     def is_probed_by_others(self, member: MemberRecord) -> bool:

@@ -77,6 +77,11 @@ class Accusations:
         if self._graph.is_peer(sender):
             self._outbox.send_exactly(sender, self._graph.nodes[sender].port, [message])
 
+    def paths_changed(self) -> None:
+        """Give more time to the nodes whose refutations must cross a very slow link."""
+        nodes = self._graph.nodes
+        self._table.distant = {nodes[address].name for address in self._graph.behind_slow_links()}
+
     def suspicion_began(self, now: float) -> None:
         """Ask the suspect later, unless it has refuted the suspicion by then."""
         self.verify_at = min(self.verify_at, now + self._interval_s)

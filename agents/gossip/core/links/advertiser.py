@@ -53,7 +53,8 @@ class Advertiser:
         no_tunnel = tunnels.without_tunnel() - down
         lossy = links.lossy_links() - down - no_tunnel
         no_forwarding = tunnels.not_forwarding() - down - no_tunnel - lossy
-        report = Report(down=down, lossy=lossy, no_tunnel=no_tunnel, no_forwarding=no_forwarding)
+        slow = frozenset(links.very_slow) - down
+        report = Report(down, lossy, no_tunnel, no_forwarding, slow)
         if report == self.report:
             return False
         self.report, self._changed_at = report, now

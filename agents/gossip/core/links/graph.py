@@ -146,6 +146,16 @@ class Graph:
             if previous != self.own:
                 self.next_hops[node] = self.next_hops.get(previous, previous)
 
+    def behind_slow_links(self) -> set[int]:
+        """Return the nodes that have a path, but none without a link that is reported as slow."""
+        if self._last_hops is None or not any(report.slow for report in self._reports.values()):
+            return set()
+        without_slow_links = {
+            address: Report(down=report.down | report.slow)
+            for address, report in self._reports.items()
+        }
+        return self._last_hops.keys() - last_hops(self.own, without_slow_links).keys()
+
     def relays_to(self, address: int) -> list[int]:
         """Return the relays on the path to a node, in order."""
         relays: list[int] = []

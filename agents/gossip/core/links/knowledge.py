@@ -34,8 +34,10 @@ class RoutingKnowledge(LinkKnowledge):
     def is_healthy(self, member: MemberRecord) -> bool:
         return self._links.is_healthy(member.ip)
 
-    def is_slow(self, member: MemberRecord) -> bool:
-        return self._links.is_slow(member.ip)
+    def is_unreliable(self, member: MemberRecord) -> bool:
+        graph = self._graph
+        is_lossy = self._is_neighbor(member.ip) and member.ip in graph.report(graph.own).lossy
+        return is_lossy or self._links.is_slow(member.ip)
 
     def is_probed_by_others(self, member: MemberRecord) -> bool:
         return self.is_down(member) and member.ip in self._graph.next_hops
@@ -57,7 +59,7 @@ class RoutingKnowledge(LinkKnowledge):
     def probe_missed(self, member: MemberRecord, now: float) -> None:
         if not self._is_neighbor(member.ip):
             return
-        if self.is_slow(member):
+        if self.is_unreliable(member):
             self._links.check(member.ip, now)
         else:
             self._links.measure(member.ip, now)

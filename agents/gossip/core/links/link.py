@@ -146,6 +146,13 @@ class Link:
         """Mark the link as down without a test, because its peer has failed."""
         self._become(LinkState.DOWN)
 
+    def reopen(self, now: float) -> None:
+        """Withdraw the verdict that the link is down, and test it again."""
+        self._become(LinkState.UP)
+        self._pings.clear()
+        self.silent_since = None
+        self.check(now)
+
     # -- state -------------------------------------------------------------------------------------
 
     @property

@@ -40,6 +40,10 @@ FRESH_TIMEOUTS: Final = 4
 # link; many are expensive when many links recover together.
 FEWEST_RECOVERY_ANSWERS: Final = 3
 MOST_RECOVERY_ANSWERS: Final = 10
+# A round trip of this many timeouts takes a large share of the time to refute a suspicion.
+VERY_SLOW_TIMEOUTS: Final = 1.5
+# With more patience than this, the host is so busy that it explains a long round trip.
+BUSY_PATIENCE: Final = 1.5
 # A survey's result is trusted for this long.
 SURVEY_VALID_S: Final = 30.0
 
@@ -76,6 +80,7 @@ class LinkMonitor:
         self.has_news = False
         self.down: set[int] = set()
         self.lossy: set[int] = set()
+        self.very_slow: set[int] = set()
         self._graph = graph
         self._pinger = pinger
         self._policy = policy
@@ -195,11 +200,13 @@ class LinkMonitor:
             return
         if link.silent_since is None and link.state is not LinkState.DOWN:
             return
-        is_recent = now - (link.silent_since or -math.inf) < FRESH_TIMEOUTS * self._policy.timeout_s
+        fresh_since = now - FRESH_TIMEOUTS * self._policy.timeout_s
+        is_recent = link.silent_since is not None and link.silent_since > fresh_since
         if link.state is LinkState.DOWN and not is_recent:
             # The verdict may be from the time when the node was dead.
-            self.forget(address, now)
-            self.check(address, now)
+            link.reopen(now)
+            self._pinger.schedule(link)
+            self.down.discard(address)
         self._confirmed.add(address)
         if address in self.down:
             self.has_news = True
@@ -228,7 +235,8 @@ class LinkMonitor:
         self._confirmed.discard(address)
         self._sweep_answered(address)
         self._survey.forget(address, now)
-        if link.state is not LinkState.UP:
+        if link.state is not LinkState.UP or address in self.very_slow:
+            self.very_slow.discard(address)
             self.down.discard(address)
             self.lossy.discard(address)
             self._update_policy()
@@ -262,6 +270,7 @@ class LinkMonitor:
             self._survey.link_changed(link, now)
             self.has_news = self.has_news or not self._survey.is_running
         if is_answered:
+            self._record_latency(link, now)
             self.has_news = self.has_news or self._may_be_first_clean(link)
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
@@ -297,14 +306,30 @@ class LinkMonitor:
                 self._surveyed_at = now
                 self._survey.start(self.neighbors() - self.lossy, now)
         self._update_policy()
-        if link.state is not LinkState.UP and address not in self._retests:
-            self._retests.append(address)
-            self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
+        if link.state is not LinkState.UP:
+            self._retest_regularly(address, now)
         if was_down:
             if self._is_mostly_lossy:
                 self.measure(address, now)
             self._retest_all(now)
             self._listener.link_recovered(address, now)
+
+    def _record_latency(self, link: Link, now: float) -> None:
+        address, limit_s = link.route.target, VERY_SLOW_TIMEOUTS * self._policy.timeout_s
+        if self._policy.patience > BUSY_PATIENCE:
+            return
+        if link.round_trip_s > limit_s and address not in self.very_slow:
+            self.very_slow.add(address)
+            self._retest_regularly(address, now)
+            self.has_news = True
+        elif link.round_trip_s < limit_s / 2 and address in self.very_slow:
+            self.very_slow.remove(address)
+            self.has_news = True
+
+    def _retest_regularly(self, address: int, now: float) -> None:
+        if address not in self._retests:
+            self._retests.append(address)
+            self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
 
     def _update_policy(self) -> None:
         neighbors = len(self._graph.nodes) - 1 - len(self.down)
@@ -359,7 +384,7 @@ class LinkMonitor:
                 link = self._link(address)
                 link.check(now, sparingly=True)
                 self._pinger.schedule(link)
-                if link.state is LinkState.UP:
+                if link.state is LinkState.UP and not self.is_slow(address):
                     self._sweep_open.add(address)
         self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
         self.has_news = self.has_news or not self.is_sweeping
@@ -367,7 +392,7 @@ class LinkMonitor:
     def _retest(self, now: float) -> None:
         for _ in range(min(RETEST_BATCH, len(self._retests))):
             address = self._retests.popleft()
-            if address not in self.down and address not in self.lossy:
+            if not any(address in group for group in (self.down, self.lossy, self.very_slow)):
                 continue
             self._retests.append(address)
             # Half a pause of slack lets a link that is nearly due join this batch.

@@ -21,7 +21,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
+    from collections.abc import Collection, Iterator, Sequence
 
 # A longer run of zeros in a bitmap costs more than the address of a new block.
 MAX_GAP: Final = 64
@@ -41,12 +41,16 @@ class LinkProblem(enum.StrEnum):
 
 
 class Report(NamedTuple):
-    """The addresses of the neighbors with each problem, in the order of ``LinkProblem``."""
+    """The addresses of the neighbors with each problem, in the order of ``LinkProblem``.
+
+    ``slow`` links stay in use, and only extend the time to refute a suspicion.
+    """
 
     down: frozenset[int] = frozenset()
     lossy: frozenset[int] = frozenset()
     no_tunnel: frozenset[int] = frozenset()
     no_forwarding: frozenset[int] = frozenset()
+    slow: frozenset[int] = frozenset()
 
     @property
     def is_empty(self) -> bool:
@@ -57,7 +61,7 @@ class Report(NamedTuple):
         """Return the problem of each listed address."""
         return {
             address: problem
-            for problem, addresses in zip(LinkProblem, self, strict=True)
+            for problem, addresses in zip(LinkProblem, self, strict=False)
             for address in sorted(addresses)
         }
 
@@ -67,6 +71,8 @@ class Report(NamedTuple):
 
 
 NO_PROBLEMS: Final = Report()
+# The word for each field of a report.
+_WORDS: Final = (*LinkProblem, "slow")
 
 
 @functools.lru_cache(MAX_PARSED)
@@ -88,21 +94,22 @@ def with_report(meta: bytes, report: Report) -> bytes:
     """
     tags = parse_tags(meta)
     tags.pop(LINKS, None)
-    problems = report.problems()
+    entries = [
+        (word, each) for word, group in zip(_WORDS, report, strict=True) for each in sorted(group)
+    ]
     while True:
-        extended = emit_tags({**tags, LINKS: _format_words(problems) or ALL_LINKS_OK})
+        extended = emit_tags({**tags, LINKS: _format_words(entries) or ALL_LINKS_OK})
         if len(extended) <= MAX_META:
             return extended
-        if not problems:
+        if not entries:
             return emit_tags(tags)
-        for _ in range(1 + len(problems) // 16):
-            problems.popitem()
+        del entries[-1 - len(entries) // 16 :]
 
 
-def _format_words(problems: Mapping[int, LinkProblem]) -> str:
+def _format_words(entries: Sequence[tuple[str, int]]) -> str:
     words = []
-    for kind in LinkProblem:
-        addresses = [address for address, problem in problems.items() if problem is kind]
+    for kind in _WORDS:
+        addresses = [address for word, address in entries if word == kind]
         if addresses:
             words.append(f"{kind}:{','.join(_format_blocks(addresses))}")
     return " ".join(words)
@@ -128,7 +135,7 @@ def _parse_words(text: str) -> Report:
         found[kind] = frozenset(
             address for block in blocks.split(",") for address in _parse_block(block)
         )
-    return Report(*(found.get(kind, frozenset()) for kind in LinkProblem))
+    return Report(*(found.get(kind, frozenset()) for kind in _WORDS))
 
 
 def _parse_block(block: str) -> Iterator[int]:

@@ -370,6 +370,7 @@ class Router:
         graph = self._graph
         self._compute_at, self._computed_at = math.inf, now
         graph.compute_paths()
+        self.accusations.paths_changed()
         self._tunnels.drop_meaningless_tests()
         if not graph.is_full_mesh:
             self._watch_at = min(self._watch_at, now + 2 * self._interval_s)
