@@ -343,13 +343,7 @@ class Membership:
                 if self._router is not None:
                     self._router.accusations.contest_if_failed(message, ip)
             case Suspect():
-                if self._router is not None:
-                    self._router.accusations.correct_if_outdated(message, ip)
-                is_new = self._settings.extensions and self._is_alive(message.node)
-                self._table.suspect(message, now)
-                if is_new and self._rng.random() * self._size < CONFIRMING:
-                    # Some members probe immediately, instead of in their regular order.
-                    self._prober.probe(message.node, now)
+                self._take_suspicion(message, ip, now)
             case Dead():
                 if self._router is not None and self._router.accusations.doubts(message, now):
                     self._table.suspect(Suspect(*message), now)
@@ -359,6 +353,16 @@ class Membership:
                 self._take_user_message(payload, now)
             case _:
                 pass
+
+    def _take_suspicion(self, suspicion: Suspect, sender: int, now: float) -> None:
+        if self._router is not None:
+            self._router.accusations.correct_if_outdated(suspicion, sender)
+        was_suspected = self._table.suspicion(suspicion.node) is not None
+        self._table.suspect(suspicion, now)
+        is_new = not was_suspected and self._table.suspicion(suspicion.node) is not None
+        if is_new and self._settings.extensions and self._rng.random() * self._size < CONFIRMING:
+            # Some members probe immediately, instead of in their regular order.
+            self._prober.probe(suspicion.node, now)
 
     def _answer(self, ping: Ping, ip: int, port: int, now: float) -> None:
         self._table.heard(ping.source_node, ip)
@@ -378,7 +382,7 @@ class Membership:
             if not self.is_informed:
                 self._sync(ip, port, now, join=True)
         if ack.seq < PROBE_SEQUENCES:
-            self._prober.acked(ack.seq, ip, now, ack.payload)
+            self._prober.acked(ack.seq, now, ack.payload)
         elif self._router is not None:
             self._router.acked(ack.seq, now)
 
@@ -403,10 +407,6 @@ class Membership:
         if self._settings.extensions and self._updates and not self._updates.is_urgent:
             wait_s = self._settings.gossip_interval_s * (1 + self._rng.random())
             self._gossip_at = max(self._gossip_at, now + wait_s)
-
-    def _is_alive(self, name: str) -> bool:
-        record = self._table.get(name)
-        return record is not None and record.state is MemberState.ALIVE
 
     def send(self, ip: int, port: int, *messages: Message) -> None:
         """Send messages in one packet, and as much news as fits."""
@@ -477,7 +477,7 @@ class Membership:
             if isinstance(message, Ack) and message.seq == ping.seq:
                 if self._prober.is_pending(ping.seq):
                     self.notify("fallback", member.ip, (message,))
-                self._prober.acked(ping.seq, member.ip, self._own_time(now))
+                self._prober.acked(ping.seq, self._own_time(now))
 
         self._connections.open(member.ip, member.port, ping, respond)
 
@@ -554,7 +554,7 @@ class Membership:
             self._seek(now)
         if self._sync_at <= now:
             self._sync_at = now + settings.sync_every_s(self._size)
-            for member in self._selection.live(1):
+            for member in self._selection.partners():
                 self._sync(member.ip, member.port, now)
         self._follow_changes(now)
         if self._gossip_at <= now and self._wants_gossip_tick:

@@ -124,14 +124,14 @@ class Prober:
             ping = ping._replace(requester=request.source_node)
         self._sending.send(request.ip, request.port, ping)
 
-    def acked(self, seq: int, ip: int, now: float, payload: bytes = b"") -> None:
-        """Handle an ack from an address: that of the probed member or of a helper."""
+    def acked(self, seq: int, now: float, payload: bytes = b"") -> None:
+        """Handle an ack from the probed member or from a helper."""
         probe = self._probes.get(seq)
         if probe is not None:
             if probe.relay_at is not None:
                 self._sending.ping_acked(probe.member.name, now - probe.since, payload)
-            elif ip != probe.member.ip:
-                self._selection.links.reached_indirectly(probe.member, now)
+            else:
+                self._selection.links.answered_late(probe.member, now)
             self._table.heard(probe.member.name, probe.member.ip)
             self._rate_own_health(probe, now)
             self._succeed(seq, now)
@@ -218,10 +218,8 @@ class Prober:
         )
         for helper in probe.helpers:
             self._sending.send(helper.ip, helper.port, request)
-        if links.is_down(member):
-            return
         ping = self._ping(member.name, seq)
-        if self._settings.extensions:
+        if self._settings.extensions and not links.is_down(member):
             # Once more, as one of the packets may have been lost.
             self._sending.send(member.ip, member.port, ping)
         self._sending.ping_by_stream(member, ping)

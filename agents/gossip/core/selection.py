@@ -47,8 +47,8 @@ class LinkKnowledge:
     def probe_missed(self, member: MemberRecord, now: float) -> None:
         """Take note that a member has not answered a regular probe in time."""
 
-    def reached_indirectly(self, member: MemberRecord, now: float) -> None:
-        """Take note that a member has answered a probe only through another one."""
+    def answered_late(self, member: MemberRecord, now: float) -> None:
+        """Take note that a member has answered only the fallbacks of a probe."""
 
 
 class Selection:
@@ -76,6 +76,15 @@ class Selection:
     def live(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Return random live members other than this one and ``besides``."""
         return self._sample(self._reachable(besides), count)
+
+    def partners(self) -> list[MemberRecord]:
+        """Return the member to exchange the state with, if there is any.
+
+        TCP may still work where all pings are lost.
+        """
+        own, records = self._table.own_name, self._table.unsorted()
+        alive = [each for each in records if each.state is MemberState.ALIVE and each.name != own]
+        return self._sample([each for each in alive if not self.links.is_down(each)] or alive, 1)
 
     def helpers(self, target: MemberRecord) -> list[MemberRecord]:
         """Return the members to ask for an indirect ping."""

@@ -64,7 +64,7 @@ class RoutingKnowledge(LinkKnowledge):
         else:
             self._links.measure(member.ip, now)
 
-    def reached_indirectly(self, member: MemberRecord, now: float) -> None:
+    def answered_late(self, member: MemberRecord, now: float) -> None:
         if self._graph.is_peer(member.ip):
             self._links.is_alive(member.ip, now)
 

@@ -275,8 +275,9 @@ class LinkMonitor:
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
             self._listener.link_answered(address, now)
-        elif link.overdue_at <= now and link.state is LinkState.UP and not self.is_sweeping:
-            self._listener.link_overdue(address, now)
+        elif link.overdue_at <= now and link.state is LinkState.UP:
+            if not self.is_sweeping and address not in self._confirmed:
+                self._listener.link_overdue(address, now)
         is_fast = link.round_trip_s < self._policy.retry_s / 2
         if is_answered and is_fast and self.is_healthy(address):
             self.forget(address, now)
