@@ -33,6 +33,11 @@ MEASURING_PINGS: Final = 26
 GAP_SCORE: Final = 8
 LOSSY_SCORE: Final = 4 * GAP_SCORE
 CLEAN_SCORE: Final = -2 * GAP_SCORE
+# The answers in a row after which a link that was down is up.  After a short silence, a few could be
+# luck on a very lossy link.  A silence of LONG_SILENCE timeouts makes that unlikely.
+RECOVERY_ANSWERS: Final = 10
+RECOVERY_ANSWERS_AFTER_LONG_SILENCE: Final = 3
+LONG_SILENCE: Final = 8
 # The answers in a row after which a lossy link is pinged quickly, to see whether it has recovered.
 PROMISING_ANSWERS: Final = 2
 # The pings that a link remembers, and so the longest silence of a very lossy link, in retries.
@@ -68,13 +73,12 @@ class LinkPolicy:
     """What the links of one node share.
 
     ``patience`` multiplies the timeouts on a busy host.  ``clean_answers`` is how many
-    answers in a row prove that a link is not lossy, and ``recovery_answers`` that it is not down.
+    answers in a row prove that a link is not lossy.
     """
 
     timeout_s: float
     patience: float = 1.0
     clean_answers: int = 0
-    recovery_answers: int = 3
 
     @classmethod
     def of(cls, settings: GossipSettings) -> LinkPolicy:
@@ -85,6 +89,11 @@ class LinkPolicy:
     def retry_s(self) -> float:
         """The time after which an unanswered ping is repeated."""
         return self.timeout_s / RETRIES
+
+    @property
+    def quick_s(self) -> float:
+        """A shorter round trip is negligible."""
+        return self.retry_s / 2
 
 
 @dataclass(slots=True, eq=False)
@@ -116,11 +125,14 @@ class Link:
         self._pings: deque[SentPing] = deque(maxlen=MAX_PENDING)
         # When the newest ping that has been answered was sent.
         self._answered_until = -math.inf
+        # When a sudden delay was seen that has not been checked yet.
+        self._delayed_at = math.inf
         self._requested_at: float | None = None
         # Sweeps test many links, and retry half as often.
         self._is_sparing = False
         self._score: int | None = None
         self._is_strict = False
+        self._recovery_answers = RECOVERY_ANSWERS
         self._streak = 0
         self._gap = 0
         self._longest_gap = 0
@@ -264,17 +276,37 @@ class Link:
 
     def answered(self, ping: SentPing, now: float) -> None:
         """Record the answer to a ping, however late it is."""
-        self.round_trip_s = max(now - ping.at, self.round_trip_s * ROUND_TRIP_MEMORY)
+        self._update_round_trip(ping, now)
         self.answered_at = now
         ping.is_answered = True
         self._answered_until = max(self._answered_until, ping.at)
         if self._is_down_and_silent:
+            silence_s = ping.at - (self.silent_since or 0.0)
+            is_long = silence_s > LONG_SILENCE * self._policy.timeout_s
+            self._recovery_answers = (
+                RECOVERY_ANSWERS_AFTER_LONG_SILENCE if is_long else RECOVERY_ANSWERS
+            )
             # The pings that were sent while the link was down say nothing about its loss.
             later = [each for each in self._pings if each.at > ping.at]
             self._pings = deque([ping, *later], maxlen=MAX_PENDING)
         unanswered = (each.at for each in self._pings if each.at > self._answered_until)
         self.silent_since = next(unanswered, None)
         self._count_results(now)
+
+    def _update_round_trip(self, ping: SentPing, now: float) -> None:
+        """Follow the longest recent round trip, unless it was a single delay.
+
+        A ping may have waited for ARP, or for a busy peer.  So a sudden delay is checked with
+        another ping, and forgotten if that one returns quickly.
+        """
+        sample_s, quick_s = now - ping.at, self._policy.quick_s
+        if ping.at >= self._delayed_at:
+            self._delayed_at = math.inf
+            if sample_s < quick_s:
+                self.round_trip_s = sample_s
+        if sample_s > quick_s > self.round_trip_s:
+            self._delayed_at = self._requested_at = now
+        self.round_trip_s = max(sample_s, self.round_trip_s * ROUND_TRIP_MEMORY)
 
     def _count_results(self, now: float) -> None:
         """Count the pings whose fate is known, in the order in which they were sent."""
@@ -293,7 +325,7 @@ class Link:
         self._streak += 1
         is_clean = self._streak >= self._policy.clean_answers
         if self.state is LinkState.DOWN:
-            if self._streak >= self._policy.recovery_answers:
+            if self._streak >= self._recovery_answers:
                 self._become(LinkState.UP)
         elif self.state is LinkState.LOSSY:
             if is_clean:

@@ -36,10 +36,6 @@ RETEST_BATCH: Final = 4
 RETEST_PAUSE_S: Final = 1 / 3
 # A silence that began within this many timeouts is not yet explained by a death and a restart.
 FRESH_TIMEOUTS: Final = 4
-# The answers in a row after which a link that was down is up.  Few could be luck on a very lossy
-# link; many are expensive when many links recover together.
-FEWEST_RECOVERY_ANSWERS: Final = 3
-MOST_RECOVERY_ANSWERS: Final = 10
 # A round trip of this many timeouts takes a large share of the time to refute a suspicion.
 VERY_SLOW_TIMEOUTS: Final = 1.5
 # With more patience than this, the host is so busy that it explains a long round trip.
@@ -96,7 +92,7 @@ class LinkMonitor:
         self._swept_at = -math.inf
         self._retests: deque[int] = deque()
         self._retest_at = math.inf
-        self._all_retested_at = -math.inf
+        self._all_retested_at = self._recovered_at = -math.inf
         self._survey = Survey(self._measure_strictly, rng)
         self._surveyed_at = -math.inf
         self._advertised_lossy: frozenset[int] = frozenset()
@@ -108,6 +104,13 @@ class LinkMonitor:
     def is_sweeping(self) -> bool:
         """True while a sweep may still find more broken links."""
         return bool(self._sweep_waiting or self._sweep_open)
+
+    def settled_at(self) -> float:
+        """Return when the links that are recovering together can be expected to have done so."""
+        if not self.down:
+            return -math.inf
+        quiet_at = self._recovered_at + 3 * self._policy.retry_s
+        return min(quiet_at, self._all_retested_at + 2 * self._policy.timeout_s)
 
     def neighbors(self) -> set[int]:
         """Return the live nodes whose links are not down."""
@@ -278,7 +281,7 @@ class LinkMonitor:
         elif link.overdue_at <= now and link.state is LinkState.UP:
             if not self.is_sweeping and address not in self._confirmed:
                 self._listener.link_overdue(address, now)
-        is_fast = link.round_trip_s < self._policy.retry_s / 2
+        is_fast = link.round_trip_s < self._policy.quick_s
         if is_answered and is_fast and self.is_healthy(address):
             self.forget(address, now)
 
@@ -312,6 +315,7 @@ class LinkMonitor:
         if was_down:
             if self._is_mostly_lossy:
                 self.measure(address, now)
+            self._recovered_at = now
             self._retest_all(now)
             self._listener.link_recovered(address, now)
 
@@ -335,9 +339,6 @@ class LinkMonitor:
     def _update_policy(self) -> None:
         neighbors = len(self._graph.nodes) - 1 - len(self.down)
         self._policy.clean_answers = clean_answers(len(self.lossy), max(neighbors, len(self.lossy)))
-        self._policy.recovery_answers = max(
-            FEWEST_RECOVERY_ANSWERS, MOST_RECOVERY_ANSWERS - len(self.down) // 4
-        )
         if not self.lossy:
             self._surveyed_at = -math.inf
 
@@ -359,7 +360,7 @@ class LinkMonitor:
 
     def _retest_all(self, now: float) -> None:
         """Retest the other links that are down, because links also rarely recover alone."""
-        if now - self._all_retested_at > self._retest_interval_s:
+        if now - self._all_retested_at > self._retest_interval_s + 2 * self._policy.timeout_s:
             self._all_retested_at = now
             for address in sorted(self.down):
                 self.check(address, now)
@@ -390,12 +391,22 @@ class LinkMonitor:
         self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
         self.has_news = self.has_news or not self.is_sweeping
 
+    def _is_retested_by_peer(self, address: int) -> bool:
+        """True for half of the links that both ends report as down; one end's pings suffice."""
+        graph = self._graph
+        is_peers_turn = (address < graph.own) == bool((address + graph.own) % 2)
+        if address not in self.down or address not in graph.nodes or address in graph.cut_off:
+            return False
+        return is_peers_turn and graph.own in graph.report(address).down
+
     def _retest(self, now: float) -> None:
         for _ in range(min(RETEST_BATCH, len(self._retests))):
             address = self._retests.popleft()
             if not any(address in group for group in (self.down, self.lossy, self.very_slow)):
                 continue
             self._retests.append(address)
+            if self._is_retested_by_peer(address):
+                continue
             # Half a pause of slack lets a link that is nearly due join this batch.
             if now - self._links[address].pinged_at > self._retest_interval_s - RETEST_PAUSE_S / 2:
                 self.check(address, now)

@@ -364,7 +364,7 @@ class Router:
         self._alarm = b""
         for address in self._links.withheld():
             self.link_overdue(address, now)
-            self._advertiser.update_at = now + self._interval_s
+            self._advertiser.update_at = min(self._advertiser.update_at, now + self._interval_s)
 
     def _compute_paths(self, now: float) -> None:
         graph = self._graph

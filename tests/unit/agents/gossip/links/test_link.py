@@ -93,12 +93,15 @@ def test_a_busy_host_extends_the_timeout() -> None:
     assert wire.changes == [(pytest.approx(1.95), DOWN)]
 
 
-def test_a_link_that_is_down_recovers_with_the_first_check_that_is_answered() -> None:
+@pytest.mark.parametrize(("silent_s", "answers"), [(3, 10), (30, 3)])
+def test_a_link_needs_fewer_answers_to_recover_after_a_long_silence(
+    silent_s: int, answers: int
+) -> None:
     wire = Wire(lambda: None)
-    wire.run(3)
-    wire.round_trip = lambda: 0.001
+    wire.run(silent_s)
+    wire.round_trip, before = (lambda: 0.001), wire.pings
     wire.run(1)
-    assert wire.changes[1:] == [(pytest.approx(3.05, abs=0.01), UP)]
+    assert (wire.states, wire.pings - before) == ([DOWN, UP], answers)
 
 
 def test_one_answer_does_not_revive_a_link() -> None:
@@ -153,4 +156,13 @@ def test_latency_with_jitter_is_not_loss(seed: int) -> None:
 def test_a_link_with_more_latency_than_the_timeout_is_up_once_its_acks_arrive() -> None:
     wire = Wire(lambda: 3.0)
     wire.run(60)
-    assert wire.changes == [(pytest.approx(0.65), DOWN), (pytest.approx(3.2), UP)]
+    assert wire.states == [DOWN, UP]
+    # The first ack, and then those of enough further pings.
+    assert wire.changes[-1][0] <= 2 * 3.0 + 0.5
+
+
+def test_pings_that_waited_for_arp_do_not_make_a_link_slow() -> None:
+    wire = Wire(lambda: max(0.001, 3.5 - wire.now))
+    wire.run(4)
+    assert wire.states == [DOWN, UP]
+    assert wire.link.round_trip_s < 0.01
