@@ -247,10 +247,29 @@ def test_a_cluster_outlives_down_but_not_its_volumes(project: Project) -> None:
         assert project.run("docker", *kind, "-q", "--filter", label).out == ""
 
 
-@pytest.mark.parametrize("network", ["gossip", "weave"])
-def test_the_readme_commands_start_another_network(clone: Path, network: str) -> None:
-    with Project(clone, network, PODWIRE_NETWORK=network, **SECOND).started() as started:
-        check_readme_commands(started, network)
+def test_the_readme_commands_start_weave(clone: Path) -> None:
+    with Project(clone, "weave", PODWIRE_NETWORK="weave", **SECOND).started() as started:
+        check_readme_commands(started, "weave")
+
+
+def test_the_readme_commands_start_gossip_which_relays_along_a_line(clone: Path) -> None:
+    with Project(clone, "gossip", PODWIRE_NETWORK="gossip", **SECOND).started() as started:
+        check_readme_commands(started, "gossip")
+        started.compose("up", "-d", "--scale", "node=2")
+
+        def members() -> int:
+            return started.podwire("exec", "kube-0", "--", "serf", "members").out.count("podcidr=")
+
+        wait_until("the new nodes are members", lambda: members() == 4)
+        started.podwire("cut", "kube-0", "kube-1,node-2")
+        started.podwire("cut", "node-1", "kube-1")
+
+        def takes_both_relays() -> bool:
+            done = started.podwire("trace", "client", "web:80", "-o", "json", check=False)
+            return done.code == 0 and json.loads(done.out)["relays"]["request"] == relays
+
+        relays = ["node-1", "node-2"]
+        wait_until("packets take two relays", takes_both_relays)
 
 
 def test_the_readme_commands_start_the_compiled_image(clone: Path, tmp_path: Path) -> None:

@@ -88,10 +88,21 @@ def two() -> Iterator[tuple[Host, Host]]:
         yield hosts.add("a"), hosts.add("b", mtu=1280, nat=True)
 
 
-@pytest.mark.parametrize("network", ["gossip", "weave"])
-def test_networks_that_discover_their_nodes(two: tuple[Host, Host], network: str) -> None:
-    _, behind_nat = start(*two, fields=f"network: {network}")
+def test_weave_discovers_the_nodes_of_other_machines(two: tuple[Host, Host]) -> None:
+    _, behind_nat = start(*two, fields="network: weave")
     check_delivery(two[0], "node-0", behind_nat)
+
+
+def test_gossip_relays_along_a_line_that_crosses_machines(two: tuple[Host, Host]) -> None:
+    a, _ = two
+    ips = start(*two, fields="network: gossip", nodes=3)
+    check_delivery(a, "node-0", ips[1], ips[3])
+    # node-3, on the other machine, becomes the second relay.
+    a.podwire("cut", "node-0", "node-1,node-3")
+    a.podwire("cut", "node-2", "node-1")
+    check_delivery(a, "node-0", ips[1])
+    trace = json.loads(a.podwire("trace", "web-0", "web-1:80", "-o", "json").out)
+    assert trace["relays"] == {"request": ["node-2", "node-3"], "reply": ["node-3", "node-2"]}
 
 
 def test_ipv6_between_machines_that_have_none(two: tuple[Host, Host]) -> None:
