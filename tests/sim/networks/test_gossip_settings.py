@@ -199,9 +199,9 @@ def test_buddy_system_notifies_a_suspected_member(start: Start, is_enabled: bool
     # The suspicion outlasts the gossip about it, which any ping could carry.
     gossip_ends_at = cluster.world.now + 15
     cluster.world.run(30)
-    probe = [each for each in cluster.probes() if each.ip == victim.ip][-1]
-    assert probe.at > gossip_ends_at
-    assert any(isinstance(message, Suspect) for message in probe.messages) is is_enabled
+    pings = [each for each in cluster.probes() if each.ip == victim.ip and each.at > gossip_ends_at]
+    assert pings
+    assert any(isinstance(each, Suspect) for ping in pings for each in ping.messages) is is_enabled
 
 
 def seconds_until_half_have_an_event(behavior: str) -> float:
