@@ -34,7 +34,7 @@ PACKAGE = "gossip_0_3_0"
 NODES = 6
 PAIRS = list(itertools.combinations(range(NODES), 2))
 SAMPLES = 40
-# The release picks one of its three helpers by chance, so its share varies by this much with the seed.
+# The release picks one of its helpers at random, so its share varies by this much with the seed.
 CHANCE = 0.05
 
 
