@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
 from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.parts.traffic import IpipCounters
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.wants import (
     FORWARDING_OF,
     WantedChain,
@@ -207,9 +209,12 @@ class Dataplane:
             linux.route_notes[subnet] = route.note
             gateway = self._tunnel.next_hop(route.gateway)
             made = self._routes[subnet] = _tunnel_route(subnet, self._tunnel.name, gateway)
-            linux.route_replace(made)
+            # An administrator may have set the tunnel down or deleted it; ``repair`` restores both.
+            with contextlib.suppress(UsageError):
+                linux.route_replace(made)
         elif subnet in self._routes:
-            linux.route_del(self._routes.pop(subnet))
+            with contextlib.suppress(UsageError):
+                linux.route_del(self._routes.pop(subnet))
             linux.route_notes.pop(subnet, None)
 
 

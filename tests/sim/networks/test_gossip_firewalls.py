@@ -79,3 +79,22 @@ def test_a_connection_returns_to_the_relay_that_saw_its_handshake() -> None:
             writer.close()
 
     podwire.run(main, time="virtual", seed=1)
+
+
+def test_the_daemon_survives_route_changes_while_its_tunnel_is_down() -> None:
+    async def main() -> None:
+        errors: list[object] = []
+        async with podwire.Cluster(nodes=4, network="gossip", dns=False, time="virtual") as cluster:
+            asyncio.get_running_loop().set_exception_handler(lambda _, error: errors.append(error))
+            await create_pod(cluster, "client", 0)
+            await create_pod(cluster, "server", 1)
+            address = (await cluster.get("pod/server"))["status"]["podIP"]
+            await cluster.exec("node-1", "ip", "link", "set", "tunl0", "down")
+            async with cluster.cut("node-0", "node-1"):
+                assert not await is_answered(cluster, address, 20)
+                await cluster.exec("node-1", "systemctl", "restart", "gossip")
+                await is_answered(cluster, address, 25)
+                assert await is_answered(cluster, address, 10)
+        assert errors == []
+
+    podwire.run(main, time="virtual", seed=1)
