@@ -228,6 +228,11 @@ class Membership:
         """The problems that this node has found with its links to live nodes."""
         return {} if self._router is None else self._router.problems()
 
+    @property
+    def report_fits(self) -> bool:
+        """False if this node's other tags leave too little room for its link report."""
+        return self._router is None or self._router.report_fits
+
     # -- commands ----------------------------------------------------------------------------------
 
     def set_meta(self, meta: bytes) -> None:

@@ -32,7 +32,7 @@ class LinkKnowledge:
         """True if the link to a member works, but its latency or loss explains a missed ack."""
         return False
 
-    def is_probed_by_others(self, member: MemberRecord) -> bool:
+    def is_probed_by_others(self, member: MemberRecord, now: float) -> bool:
         """True for a member that has a path but no link from here; its neighbors probe it."""
         return False
 
@@ -155,7 +155,7 @@ class Selection:
         if not self._settings.extensions:
             return self._next_in_round(now)
         if self._probes % 2:
-            return self._successor()
+            return self._successor(now)
         busy = None if self._probes % 4 else self.links.next_busy_neighbor(now)
         return busy or self._next_in_round(now)
 
@@ -167,22 +167,22 @@ class Selection:
                 self._round = [record.name for record in self._table.current(now)]
                 self._rng.shuffle(self._round)
                 is_refilled = True
-            elif (record := self._probe_target(self._round.pop())) is not None:
+            elif (record := self._probe_target(self._round.pop(), now)) is not None:
                 return record
         return None
 
-    def _successor(self) -> MemberRecord | None:
+    def _successor(self, now: float) -> MemberRecord | None:
         """Return the member whose name comes next, and after the last name the first one."""
         if not self._in_order:
             self._in_order = sorted(self._table.names())
         place = bisect(self._in_order, self._table.own_name)
         for name in chain(islice(self._in_order, place, None), islice(self._in_order, place)):
-            if (record := self._probe_target(name)) is not None:
+            if (record := self._probe_target(name, now)) is not None:
                 return record
         return None
 
-    def _probe_target(self, name: str) -> MemberRecord | None:
+    def _probe_target(self, name: str, now: float) -> MemberRecord | None:
         record = self._table.get(name)
         if record is None or record.state in GONE or name == self._table.own_name:
             return None
-        return None if self.links.is_probed_by_others(record) else record
+        return None if self.links.is_probed_by_others(record, now) else record

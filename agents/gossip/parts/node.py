@@ -501,6 +501,11 @@ class GossipNode(NodeNetwork):
         faults = reports.member_faults(self._member)
         faults += self._notes.current(self._now())
         faults += reports.path_faults(self._member)
+        if not self._member.report_fits:
+            faults.append(
+                "its tags leave no room to advertise all broken links, so detours may be missing; "
+                "remove some with 'serf tags -delete', or use a shorter network.subnetLen"
+            )
         faults += self._routes.problems
         return [*faults, *self._subnets.moves(self._now())]
 

@@ -5,7 +5,8 @@ sends and computes nothing for routing.  docs/gossip.md explains the protocol.
 
 - ``traffic`` notices neighbors that receive pod packets and send none back, from
   ``counters``.
-- ``link`` decides from pings whether one link is up, lossy or down; ``pinger`` sends the pings.
+- ``link`` decides from pings whether one link is up, lossy or down, and ``round_trip`` how long
+  to wait for them; ``pinger`` sends them.
 - ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
   tunnels and the relays that carry traffic.
 - ``advertiser`` collects the exceptions, and ``report`` is their format, a serf tag.

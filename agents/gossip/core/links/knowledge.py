@@ -9,6 +9,8 @@ from podwire.agents.gossip.core.selection import LinkKnowledge
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.members import MemberTable
+    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
 
 # A neighbor counts as carrying traffic for this long after the last packet.
@@ -18,7 +20,11 @@ BUSY_S: Final = 5.0
 class RoutingKnowledge(LinkKnowledge):
     """See ``LinkKnowledge`` for the methods."""
 
-    def __init__(self, graph: Graph, links: LinkMonitor) -> None:
+    def __init__(
+        self, table: MemberTable, graph: Graph, links: LinkMonitor, settings: GossipSettings
+    ) -> None:
+        self._table = table
+        self._settings = settings
         self._graph = graph
         self._links = links
         # When each neighbor last received pod packets, in the order of their next extra probes.
@@ -39,8 +45,20 @@ class RoutingKnowledge(LinkKnowledge):
         is_lossy = self._is_neighbor(member.ip) and member.ip in graph.report(graph.own).lossy
         return is_lossy or self._links.is_slow(member.ip)
 
-    def is_probed_by_others(self, member: MemberRecord) -> bool:
-        return self.is_down(member) and member.ip in self._graph.next_hops
+    def is_probed_by_others(self, member: MemberRecord, now: float) -> bool:
+        graph = self._graph
+        if not self.is_down(member) or member.ip not in graph.next_hops:
+            return False
+        suspects = graph.suspected and graph.suspected.intersection(graph.relays_to(member.ip))
+        return not any(self._is_overdue(graph.nodes[relay].name, now) for relay in suspects)
+
+    def _is_overdue(self, suspect: str, now: float) -> bool:
+        """True if a suspect has had time to refute, and only lacks confirmations to be failed."""
+        suspicion = self._table.suspicion(suspect)
+        if suspicion is None or suspect in self._table.distant:
+            return False
+        shortest_s = self._settings.suspicion_s(len(self._graph.nodes), expected=0, confirmations=0)
+        return now - suspicion.since > shortest_s
 
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         nodes = self._graph.nodes

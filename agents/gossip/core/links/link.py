@@ -20,6 +20,8 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.gossip.core.links.round_trip import RoundTrip
+
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.settings import GossipSettings
 
@@ -33,8 +35,8 @@ MEASURING_PINGS: Final = 26
 GAP_SCORE: Final = 8
 LOSSY_SCORE: Final = 4 * GAP_SCORE
 CLEAN_SCORE: Final = -2 * GAP_SCORE
-# The answers in a row after which a link that was down is up.  After a short silence, a few could be
-# luck on a very lossy link.  A silence of LONG_SILENCE timeouts makes that unlikely.
+# The answers in a row after which a link that was down is up.  After a short silence, a few could
+# be luck on a very lossy link.  A silence of LONG_SILENCE timeouts makes that unlikely.
 RECOVERY_ANSWERS: Final = 10
 RECOVERY_ANSWERS_AFTER_LONG_SILENCE: Final = 3
 LONG_SILENCE: Final = 8
@@ -44,8 +46,6 @@ PROMISING_ANSWERS: Final = 2
 MAX_PENDING: Final = 100
 # An ack counts until this long after its ping, which is also memberlist's TCP timeout.
 MAX_ROUND_TRIP_S: Final = 10.0
-# The share of the longest recent round trip that is remembered after a shorter one.
-ROUND_TRIP_MEMORY: Final = 0.8
 
 
 class LinkState(enum.Enum):
@@ -113,7 +113,7 @@ class Link:
     def __init__(self, route: Route, policy: LinkPolicy, tolerance: float = 1.0) -> None:
         self.route = route
         self.state = LinkState.UP
-        self.round_trip_s = 0.0
+        self.round_trip = RoundTrip(policy.quick_s)
         self.pinged_at = -math.inf
         self.answered_at = -math.inf
         # The time of the first ping since the last answer.
@@ -125,8 +125,6 @@ class Link:
         self._pings: deque[SentPing] = deque(maxlen=MAX_PENDING)
         # When the newest ping that has been answered was sent.
         self._answered_until = -math.inf
-        # When a sudden delay was seen that has not been checked yet.
-        self._delayed_at = math.inf
         self._requested_at: float | None = None
         # Sweeps test many links, and retry half as often.
         self._is_sparing = False
@@ -182,18 +180,22 @@ class Link:
         """When the current silence becomes longer than the link's latency explains."""
         if self.silent_since is None or self.state is LinkState.DOWN:
             return math.inf
-        return self.silent_since + self._policy.retry_s * self._policy.patience + self.round_trip_s
+        return (
+            self.silent_since
+            + self._policy.retry_s * self._policy.patience
+            + self.round_trip.seconds
+        )
 
     @property
     def _timeout_s(self) -> float:
         policy = self._policy
-        return max(policy.timeout_s * policy.patience, 2 * self.round_trip_s + policy.retry_s)
+        return policy.timeout_s * policy.patience + 2 * self.round_trip.allowance_s
 
     @property
     def _retry_s(self) -> float:
         is_sparing = self._is_sparing and not self._longest_gap
         retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
-        return retry_s if self.is_measuring else max(retry_s, self.round_trip_s / 8)
+        return retry_s if self.is_measuring else max(retry_s, self.round_trip.seconds / 8)
 
     @property
     def _shortest_pause_s(self) -> float:
@@ -228,7 +230,9 @@ class Link:
             return math.inf
         if self.silent_since is not None:
             # A check does not repeat its first ping before the ack can have arrived.
-            expected_at = self.silent_since + (0.0 if self._is_counting else self.round_trip_s)
+            expected_at = self.silent_since + (
+                0.0 if self._is_counting else self.round_trip.seconds
+            )
             return max(self.pinged_at, expected_at) + self._retry_s
         if self._has_open_gap:
             return math.inf
@@ -276,11 +280,14 @@ class Link:
 
     def answered(self, ping: SentPing, now: float) -> None:
         """Record the answer to a ping, however late it is."""
-        self._update_round_trip(ping, now)
+        if self.round_trip.add(ping.at, now):
+            self._requested_at = now
         self.answered_at = now
         ping.is_answered = True
         self._answered_until = max(self._answered_until, ping.at)
         if self._is_down_and_silent:
+            if ping.at == self.silent_since:
+                self.round_trip.note_false_alarm(now - ping.at, now)
             silence_s = ping.at - (self.silent_since or 0.0)
             is_long = silence_s > LONG_SILENCE * self._policy.timeout_s
             self._recovery_answers = (
@@ -292,21 +299,6 @@ class Link:
         unanswered = (each.at for each in self._pings if each.at > self._answered_until)
         self.silent_since = next(unanswered, None)
         self._count_results(now)
-
-    def _update_round_trip(self, ping: SentPing, now: float) -> None:
-        """Follow the longest recent round trip, unless it was a single delay.
-
-        A ping may have waited for ARP, or for a busy peer.  So a sudden delay is checked with
-        another ping, and forgotten if that one returns quickly.
-        """
-        sample_s, quick_s = now - ping.at, self._policy.quick_s
-        if ping.at >= self._delayed_at:
-            self._delayed_at = math.inf
-            if sample_s < quick_s:
-                self.round_trip_s = sample_s
-        if sample_s > quick_s > self.round_trip_s:
-            self._delayed_at = self._requested_at = now
-        self.round_trip_s = max(sample_s, self.round_trip_s * ROUND_TRIP_MEMORY)
 
     def _count_results(self, now: float) -> None:
         """Count the pings whose fate is known, in the order in which they were sent."""

@@ -124,7 +124,7 @@ class LinkMonitor:
     def round_trip_s(self, address: int) -> float:
         """Return the latency of a link, or 0 if it is negligible or unknown."""
         link = self._links.get(address)
-        return 0.0 if link is None else link.round_trip_s
+        return 0.0 if link is None else link.round_trip.seconds
 
     def is_slow(self, address: int) -> bool:
         """True if a link works, but its latency can make a probe miss its ack."""
@@ -278,12 +278,15 @@ class LinkMonitor:
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
             self._listener.link_answered(address, now)
-        elif link.overdue_at <= now and link.state is LinkState.UP:
-            if not self.is_sweeping and address not in self._confirmed:
-                self._listener.link_overdue(address, now)
-        is_fast = link.round_trip_s < self._policy.quick_s
-        if is_answered and is_fast and self.is_healthy(address):
+        elif link.overdue_at <= now and self._may_have_died(link):
+            self._listener.link_overdue(address, now)
+        if is_answered and link.round_trip.is_negligible and self.is_healthy(address):
             self.forget(address, now)
+
+    def _may_have_died(self, link: Link) -> bool:
+        """True unless loss, a larger failure or a sign of life explains a link's silence."""
+        is_explained = self.is_sweeping or link.route.target in self._confirmed
+        return link.state is LinkState.UP and not is_explained
 
     def _may_be_first_clean(self, link: Link) -> bool:
         """True if a link may be the clean one that makes the lossy ones worth advertising."""
@@ -323,11 +326,11 @@ class LinkMonitor:
         address, limit_s = link.route.target, VERY_SLOW_TIMEOUTS * self._policy.timeout_s
         if self._policy.patience > BUSY_PATIENCE:
             return
-        if link.round_trip_s > limit_s and address not in self.very_slow:
+        if link.round_trip.seconds > limit_s and address not in self.very_slow:
             self.very_slow.add(address)
             self._retest_regularly(address, now)
             self.has_news = True
-        elif link.round_trip_s < limit_s / 2 and address in self.very_slow:
+        elif link.round_trip.seconds < limit_s / 2 and address in self.very_slow:
             self.very_slow.remove(address)
             self.has_news = True
 

@@ -16,7 +16,7 @@ from podwire.agents.gossip.core.links.knowledge import RoutingKnowledge
 from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD, LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
-from podwire.agents.gossip.core.links.report import with_report
+from podwire.agents.gossip.core.links.report import parse_report, with_report
 from podwire.agents.gossip.core.links.traffic import TrafficWatch
 from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 from podwire.agents.gossip.core.member import emit_alive
@@ -89,7 +89,7 @@ class Router:
         self._flooding = Flooding(graph, self._links)
         self._digests = Digests(graph, rng)
         self._advertiser = Advertiser(graph, self._links, self._tunnels)
-        self.knowledge = RoutingKnowledge(graph, self._links)
+        self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
         # The report that caused the current sweep.  Its pings pass it on to the other nodes that
@@ -123,6 +123,11 @@ class Router:
         addresses = self._graph.relays_to(self._graph.address_of(name))
         relays = [nodes[address].name for address in addresses if address in nodes]
         return relays if relays[:1] == [self.next_hops[name]] else [self.next_hops[name]]
+
+    @property
+    def report_fits(self) -> bool:
+        """False if the other tags leave too little room for this node's report."""
+        return parse_report(self._table.own.meta) == self._advertiser.report
 
     def with_own_report(self, meta: bytes) -> bytes:
         """Return a node's Meta with this node's current report."""

@@ -307,6 +307,8 @@ class RpcSession:
 
     def _set_tags(self, tags: Mapping[str, str], deleted: Collection[str]) -> None:
         for name in (*tags, *deleted):
+            if name == LINKS:
+                raise RpcError(f"tag {name} lists this node's broken links and cannot be changed")
             if name in NODE_TAGS:
                 raise RpcError(f"tag {name} identifies this node's location and cannot be changed")
         old = parse_tags(self._member.own.meta)

@@ -165,4 +165,20 @@ def test_pings_that_waited_for_arp_do_not_make_a_link_slow() -> None:
     wire = Wire(lambda: max(0.001, 3.5 - wire.now))
     wire.run(4)
     assert wire.states == [DOWN, UP]
-    assert wire.link.round_trip_s < 0.01
+    assert wire.link.round_trip.seconds < 0.01
+
+
+def test_a_queue_that_fills_again_causes_only_one_false_alarm() -> None:
+    wire = Wire(lambda: 1.5 if wire.now % 20 < 5 else 0.001)
+    wire.run(100)
+    assert wire.states == [DOWN, UP]
+
+
+def test_a_cut_is_found_quickly_again_once_the_latency_is_gone() -> None:
+    wire = Wire(lambda: 0.5)
+    wire.run(10)
+    wire.round_trip = lambda: 0.001
+    wire.run(1)
+    wire.round_trip = lambda: None
+    wire.run(1)
+    assert wire.changes == [(pytest.approx(11.65, abs=0.01), DOWN)]

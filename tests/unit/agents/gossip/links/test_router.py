@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.gossip.core.links.report import LinkProblem
 from podwire.agents.gossip.core.membership import PORT
-from podwire.agents.gossip.core.messages import Dead, emit_message
+from podwire.agents.gossip.core.messages import MAX_META, Dead, emit_message
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags, parse_tags
@@ -131,3 +131,23 @@ def test_an_agent_shows_that_a_node_lives_but_relays_no_packets() -> None:
     run(network, 40)
     assert member(network, 1).next_hops == {}
     assert MemberState.DEAD not in failed
+
+
+def test_a_node_knows_when_its_tags_displace_the_report() -> None:
+    node = member(started(3), 0)
+    assert node.report_fits
+    tags = parse_tags(node.own.meta)
+    del tags["links"]
+    node.set_meta(emit_tags({**tags, "note": "x" * (MAX_META - len(node.own.meta))}))
+    assert not node.report_fits
+
+
+def test_nodes_behind_a_dead_relay_are_suspected_before_its_long_suspicion_ends() -> None:
+    network = started(4)
+    cut(network, [(0, 2), (0, 3), (1, 3)])
+    run(network, 6)
+    network.kill(1)
+    run(network, 12)
+    # No other node can confirm node-0's suspicions.
+    states = [record.state for record in member(network, 0).members()[1:]]
+    assert states == [MemberState.SUSPECT] * 3
