@@ -115,7 +115,19 @@ async def test_reports_of_one_end_and_nodes_without_reports(podwire_cluster: Clu
     ]
     ((_, cause),) = causes({"node-1": "no-tunnel"}, {})
     assert cause.startswith(f"{link} passes probes but no tunnel packets")
-    assert cause.endswith("no detour exists.")
+    assert cause.endswith("the pods' packets are lost there, as no detour exists.")
     ((node, cause),) = causes({"node-2": "no-forwarding"}, {})
     assert node == "node-2"
     assert cause.startswith("node-2 does not forward the packets of node-0")
+
+
+@pytest.mark.podwire(time="virtual", nodes=3, network="gossip", dns=False)
+async def test_dropped_probes_are_no_evidence_of_lost_pod_traffic(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start_ends(cluster, "node-1")
+    await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 7946 -j DROP")
+    await until(cluster, lambda found: len(found.nodes["node-1"]["link_problems"]) == 2)
+    assert (await cluster.trace("client", "web:80")).delivered
+    (finding,) = await cluster.diagnose()
+    assert finding.effects[0].endswith("none exists, and the pods' packets take the direct path.")
+    assert "lost" not in str(finding)

@@ -88,7 +88,7 @@ def _add_to_root(root: Obstacle, reports: Sequence[_Report], evidence: Evidence)
     extent = in_link_order({link_between(*ends) for ends in product(root.nodes, root.peers)})
     is_firewall = root.finding.depth is Depth.FIREWALL
     if is_firewall and extent and all(detours.paths_around(evidence, *each) for each in extent):
-        root.finding = causing(root.finding, _consequence(extent, evidence))
+        root.finding = causing(root.finding, _rerouted(extent, evidence))
         root.is_bypassed = True
         root.add_effects([f"{_problem(reports)}.", *detours.examples(evidence, extent)])
     else:
@@ -117,7 +117,7 @@ def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
         so = "detours avoid it if they can"
         remedy = f"Check the relay's firewall and routes: {on_node(node, [_SHOW_SETTINGS])}"
     else:
-        so = _consequence(links, evidence)
+        so = _consequence(reports[0].problem, links, evidence)
         commands = " && ".join(on_node(end, [_SHOW_SETTINGS]) for end in (node, peer))
         remedy = (
             "If the link was just repaired, wait until it is probed again; otherwise check the "
@@ -146,10 +146,18 @@ def _problem(reports: Sequence[_Report]) -> str:
     return f"The link between {links[0][0]} and {links[0][1]} {predicate}"
 
 
-def _consequence(links: Sequence[Link], evidence: Evidence) -> str:
-    bypassed = [link for link in links if detours.paths_around(evidence, *link)]
-    if not bypassed:
+def _consequence(problem: str, links: Sequence[Link], evidence: Evidence) -> str:
+    if any(detours.paths_around(evidence, *link) for link in links):
+        return _rerouted(links, evidence)
+    if problem == _NO_TUNNEL:
         return "the pods' packets are lost there, as no detour exists"
+    # What drops the probes, such as a rule for their port, need not affect the pods' packets.
+    return "the nodes look for a detour; none exists, and the pods' packets take the direct path"
+
+
+def _rerouted(links: Sequence[Link], evidence: Evidence) -> str:
+    """Describe the detours around links, at least one of which has one."""
+    bypassed = [link for link in links if detours.paths_around(evidence, *link)]
     rerouted = f"the pods' packets go {detours.through(evidence, bypassed)}"
     if len(bypassed) < len(links):
         return f"{rerouted}, but {len(links) - len(bypassed)} of the links have no detour"
