@@ -30,6 +30,11 @@ def test_without_links_the_cuts_apply_to_a_full_mesh() -> None:
     assert graph.one_way == {(2, 3)}
 
 
+def test_delay_is_another_word_for_latency() -> None:
+    graph = parse_topology("nodes 3\nimpair 0 1 delay=5ms", "lab")
+    assert graph.impairments == {(0, 1): Impairment(delay_s=0.005)}
+
+
 def test_two_one_way_cuts_are_a_cut() -> None:
     both = parse_topology("nodes 3\ncut 0 1 one-way\ncut 1 0 one-way", "lab")
     assert both == parse_topology("nodes 3\ncut 0 1", "lab")
@@ -55,6 +60,7 @@ def test_two_one_way_cuts_are_a_cut() -> None:
         ("nodes 3;impair 0 1", "lab:2: impair needs loss"),
         ("nodes 3;impair 0 1 jitter=1ms", "lab:2: expected loss=PERCENT or latency=TIME"),
         ("nodes 3;impair 0 1 loss=1 loss=2", "lab:2: loss is given twice"),
+        ("nodes 3;impair 0 1 latency=1ms delay=2ms", "lab:2: latency is given twice"),
         ("nodes 3;impair 0 1 loss=100", "lab:2: loss must be at least 0 and below 100"),
         ("nodes 3;impair 0 1 loss=nan", "lab:2: loss must be at least 0 and below 100"),
         ("nodes 3;impair 0 1 latency=5", "lab:2: latency must be a time from 0 to 2s"),

@@ -35,6 +35,9 @@ _USAGE: Final = {
     "impair": "impair NODE NODE [loss=PERCENT] [latency=TIME]",
 }
 
+# The words of "podwire impair".
+_ALIASES: Final = {"delay": "latency"}
+
 
 class _Statement(NamedTuple):
     line: int
@@ -125,6 +128,7 @@ def _impairment(options: Sequence[str]) -> Impairment:
     values: dict[str, str] = {}
     for option in options:
         name, equals, value = option.partition("=")
+        name = _ALIASES.get(name, name)
         if not equals or name not in ("loss", "latency"):
             raise UsageError(f"expected loss=PERCENT or latency=TIME, got {option!r}")
         if name in values:
