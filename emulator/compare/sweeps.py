@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.text.printable import printable
 
 if TYPE_CHECKING:
@@ -43,12 +44,20 @@ def parse_sweep(text: str, *, single: bool = False) -> Sweep:
     if path == "type":
         raise UsageError(f"{option}: use --networks to select the type of network")
     values = [value.strip() for value in ([listed] if single else listed.split(","))]
+    distinct: dict[str, str] = {}
     for value in values:
         try:
-            _parse_value(value)
+            distinct.setdefault(_canonical(value), value)
         except UsageError as error:
             raise UsageError(f"{option} {path}: {value!r} is not a value: {error}") from None
-    return Sweep(network, path, tuple(dict.fromkeys(values)))
+    return Sweep(network, path, tuple(distinct.values()))
+
+
+def _canonical(text: str) -> str:
+    """Return the same string for all spellings of a value; raises UsageError."""
+    value = _parse_value(text)
+    seconds = parse_duration_s(str(value))
+    return repr(value) if seconds is None else f"{seconds:.9f}s"
 
 
 def _parse_value(text: str) -> Any:

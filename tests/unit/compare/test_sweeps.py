@@ -13,6 +13,11 @@ def test_a_sweep_has_a_network_a_path_and_distinct_values() -> None:
     assert parse_sweep("network.a=[x,y]", single=True) == Sweep("", "a", ("[x,y]",))
 
 
+def test_spellings_of_one_value_run_once() -> None:
+    assert parse_sweep("a=1s,1000ms,0.3s,300ms,0,0s").values == ("1s", "0.3s", "0")
+    assert parse_sweep("a=true,True,1,1s").values == ("true", "1", "1s")
+
+
 @pytest.mark.parametrize(
     ("text", "error"),
     [
