@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, LinkProblem, parse_report
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.streams import MemberState
+from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.network import GOSSIP
 from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.text.phrases import listed
@@ -54,6 +55,8 @@ def member_sessions(
             entry["membership"] = "self"
         elif member.state is MemberState.LEFT:
             entry["membership"] = "left"
+        elif not NodeTags.are_in(member.meta):
+            entry["agent"] = member.name
         sessions.append(entry)
     return sessions
 

@@ -180,6 +180,8 @@ class Session(TypedDict):
     # Only in ``Wants``, for an entry of a member list that is not a session: "self" for the node's
     # own, and "left" for a member that has left.  They become ``NodeState.member_list``.
     membership: NotRequired[str]
+    # Only of a gossip member that is not a node, such as a user's serf agent: its name.
+    agent: NotRequired[str]
 
 
 class MemberList(TypedDict):

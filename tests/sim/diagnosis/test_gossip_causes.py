@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from podwire.agents.gossip.core.messages import Alive, emit_message
 from podwire.agents.gossip.daemon import STREAM_TIMEOUT_S
+from podwire.emulator.net.addr import format_ip, parse_ip
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, sh
 
 if TYPE_CHECKING:
@@ -147,6 +149,26 @@ def test_a_stopped_daemon_is_no_split(tmp_path: Path) -> None:
         await until_failed(cluster, "node-0", ["node-2"])
         await sh(cluster, "node-0", "serf force-leave node-2")
         assert [each.kind for each in await cluster.diagnose()] == ["daemon-stopped"]
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("name", ["mine", "-it's $(mine)"])
+def test_a_failed_external_agent_is_named_and_has_no_routes(tmp_path: Path, name: str) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        # The agent announces itself, and never responds.
+        ip = parse_ip("127.48.9.9")
+        daemon = cluster._machines._node("node-0").node.services.pods._daemon
+        daemon.datagram_received(emit_message(Alive(1, name, ip, 7946)), (format_ip(ip), 7946))
+        await asyncio.sleep(MERGED_S)
+        (finding,) = await cluster.diagnose()
+        assert finding.cause == (
+            f"The external agent {name} (127.48.9.9) does not respond: node-0, node-1 and node-2 "
+            "list it as down."
+        )
+        await paste(cluster, finding.remedy)
+        await asyncio.sleep(5)
+        assert await cluster.diagnose() == []
 
     run(tmp_path, scenario)
 

@@ -11,6 +11,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     ETCD,
     Breaks,
     Obstacle,
+    in_natural_order,
     listed,
     on_node,
     sides,
@@ -48,7 +49,8 @@ def failed_sessions(
         unexplained = {pair: sessions[pair] for pair in by_root.pop(-1, ())}
         for at, pairs in by_root.items():
             candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
-        for near, far in sides(unexplained):
+        yield from _failed_agents(unexplained)
+        for near, far in sides(pair for pair, each in unexplained.items() if not _agent(each)):
             own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
             finding = _describe(own, near, far, evidence)
             yield Obstacle(finding, _SERVERS.get(protocol, Breaks.ROUTES), near, far)
@@ -68,9 +70,34 @@ def _down_sessions(evidence: Evidence, with_routers: bool) -> dict[str, _Session
             # A peer that is only configured has no pods to which routes could be missing.
             is_planned = _is_absent(each, evidence) and not evidence.get("Node", each["peer"])
             if not (is_planned or evidence.starting & {name, each["peer"]}):
-                pair = name, each["peer"] or each["address"]
+                pair = name, each["peer"] or _agent(each) or each["address"]
                 failed.setdefault(each["protocol"], {})[pair] = each
     return failed
+
+
+def _agent(session: Session) -> str:
+    """Return a phrase that names the peer if it is an external agent, otherwise ""."""
+    if session["peer"] or "agent" not in session:
+        return ""
+    return f"agent {session['agent']} ({session['address']})"
+
+
+def _failed_agents(sessions: _Sessions) -> Iterator[Obstacle]:
+    """Yield an obstacle for each external agent that is down; it has no pods and no routes."""
+    observers: dict[str, list[str]] = {}
+    for (name, peer), each in sessions.items():
+        if _agent(each):
+            observers.setdefault(peer, []).append(name)
+    for agent, names in observers.items():
+        node = in_natural_order(names)[0]
+        session = sessions[node, agent]
+        verb = "list" if names[1:] else "lists"
+        cause = f"The external {agent} does not respond: {listed(names)} {verb} it as down"
+        end_of_options = ["--"] if session["agent"].startswith("-") else []
+        leave = on_node(node, [("serf", "force-leave", *end_of_options, session["agent"])])
+        remedy = f"Start the agent again, or remove it from the cluster: {leave}"
+        finding = about_machine(FindingKind.SESSION_DOWN, Depth.SESSION, node, cause, remedy)
+        yield Obstacle(finding, Breaks.NOTHING, frozenset(names), frozenset([agent]))
 
 
 def _may_break(root: Obstacle, session: Session, routers: set[str], with_routers: bool) -> bool:
