@@ -37,9 +37,8 @@ async def test_a_line_shows_every_relay_and_is_one_finding(podwire_cluster: Clus
         ]
         (finding,) = await cluster.diagnose()
         assert finding.cause == (
-            "Each of 36 links among 10 machines (node-0 – node-2, node-0 – node-3, "
-            "node-0 – node-4 and 33 more) is cut, so the pods' packets go through node-1 and 7 "
-            "other machines."
+            "36 links (node-0 – node-2, node-0 – node-3, node-0 – node-4 and 33 more) are cut, "
+            "so the pods' packets go through node-1 and 7 other machines."
         )
         assert finding.effects == (
             "The longest detour, from node-0 to node-9, goes through 8 relays "
@@ -130,4 +129,5 @@ async def test_dropped_probes_are_no_evidence_of_lost_pod_traffic(podwire_cluste
     assert (await cluster.trace("client", "web:80")).delivered
     (finding,) = await cluster.diagnose()
     assert finding.effects[0].endswith("none exists, and the pods' packets take the direct path.")
+    assert finding.effects[0].startswith("2 links (node-0 – node-1 and node-1 – node-2) do not ")
     assert "lost" not in str(finding)

@@ -120,4 +120,4 @@ async def test_kinds_that_are_defined_later_have_their_findings(podwire_cluster:
 async def test_the_finding_of_a_partition_separates_its_sides(podwire_cluster: Cluster) -> None:
     async with podwire_cluster.cut("node-0", "node-1,node-2"):
         cause = (await podwire_cluster.diagnose())[0].cause
-    assert "between node-0 on one side and node-1 and node-2 on the other is cut" in cause
+    assert "The links that connect node-0 with node-1 and node-2 are cut" in cause

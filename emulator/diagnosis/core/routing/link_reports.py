@@ -22,6 +22,12 @@ if TYPE_CHECKING:
 
 _NO_FORWARDING: Final = "no-forwarding"
 _NO_TUNNEL: Final = "no-tunnel"
+# The predicates of ``LINK_PROBLEMS`` for several links.
+_PLURAL_PROBLEMS: Final = {
+    "down": "do not pass the nodes' probes",
+    "lossy": "lose many packets",
+    _NO_TUNNEL: "pass probes but no tunnel packets",
+}
 _SHOW_SETTINGS: Final = ("sh", "-c", "iptables-save -c; ip route")
 
 
@@ -140,9 +146,9 @@ def _problem(reports: Sequence[_Report]) -> str:
         verb = "does" if len(relays) == 1 else "do"
         senders = listed({each.node for each in reports})
         return f"{listed(relays)} {verb} not forward the packets of {senders}"
-    predicate = LINK_PROBLEMS.get(problem, f"is reported as {problem}")
     if links[1:]:
-        return f"Each of {summary(links)} {predicate}"
+        return f"{summary(links)} {_PLURAL_PROBLEMS.get(problem, f'are reported as {problem}')}"
+    predicate = LINK_PROBLEMS.get(problem, f"is reported as {problem}")
     return f"The link between {links[0][0]} and {links[0][1]} {predicate}"
 
 

@@ -49,8 +49,7 @@ def in_link_order(links: Iterable[Link]) -> list[Link]:
 def summary(links: Collection[Link]) -> str:
     """Return a phrase that counts the links and names the first ones."""
     named = [f"{one} – {other}" for one, other in in_link_order(links)]
-    machines = {name for link in links for name in link}
-    return f"{len(links)} links among {len(machines)} machines ({phrases.listed(named, MAX_NAMES)})"
+    return f"{len(links)} links ({phrases.listed(named, MAX_NAMES)})"
 
 
 def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
@@ -88,6 +87,7 @@ class _Fault:
         self._effect = effect
         self._is_cut = is_cut
         self._is_bypassed = is_bypassed
+        self._plural_effect = "are cut" if is_cut else f"are impaired: each {effect}"
         self._kind = FindingKind.LINK_CUT if is_cut else FindingKind.LINK_IMPAIRED
 
     def obstacles(self, links: Sequence[Link], machines: set[str]) -> Iterator[Obstacle]:
@@ -103,9 +103,11 @@ class _Fault:
         evidence = self._evidence
         is_isolated = len(far) > 1 and machines <= near | far
         others = "all other machines" if is_isolated else listed(far, "machines")
-        is_clear = len(near) == 1 and (is_isolated or len(far) == 1)
-        ends = "{} and {}" if is_clear else "{} on one side and {} on the other"
-        cause = f"The link between {ends.format(listed(near, 'machines'), others)} {self._effect}"
+        own = listed(near, "machines")
+        if len(near) == 1 and (is_isolated or len(far) == 1):
+            cause = f"The link between {own} and {others} {self._effect}"
+        else:
+            cause = f"The links that connect {own} with {others} {self._plural_effect}"
         links, so = in_link_order(product(near, far)), ""
         if self._is_bypassed:
             so = f"their pods' packets go {detours.through(evidence, links)}"
@@ -118,7 +120,7 @@ class _Fault:
         return self._with_examples(finding, links)
 
     def _summarized(self, links: Sequence[Link]) -> Finding:
-        cause, so = f"Each of {summary(links)} {self._effect}", ""
+        cause, so = f"{summary(links)} {self._plural_effect}", ""
         if self._is_bypassed:
             so = f"the pods' packets go {detours.through(self._evidence, links)}"
         elif self._is_cut:
