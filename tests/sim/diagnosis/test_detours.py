@@ -131,3 +131,14 @@ async def test_dropped_probes_are_no_evidence_of_lost_pod_traffic(podwire_cluste
     assert finding.effects[0].endswith("none exists, and the pods' packets take the direct path.")
     assert finding.effects[0].startswith("2 links (node-0 – node-1 and node-1 – node-2) do not ")
     assert "lost" not in str(finding)
+
+
+@pytest.mark.podwire(time="virtual", nodes=4, network="gossip", dns=False)
+async def test_a_one_way_cut_with_a_detour_has_its_direction(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    async with cluster.cut("node-3", "node-0", one_way=True), cluster.cut("node-0", "node-2"):
+        await until(cluster, lambda found: len(found.nodes["node-0"]["detours"]) == 2)
+        assert sorted(each.problem for each in await cluster.diagnose()) == [
+            "The link between node-0 and node-2 is cut",
+            "The link between node-3 and node-0 is cut only in the direction from node-3 to node-0",
+        ]

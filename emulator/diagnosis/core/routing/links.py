@@ -19,17 +19,20 @@ from podwire.emulator.diagnosis.core.obstacle import (
     sides,
 )
 from podwire.emulator.diagnosis.core.routing import detours
-from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments
+from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments, machine_links
 from podwire.emulator.net.faults import machine as endpoint
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
+    from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
 
 # The two ends of a link, in natural order.
 Link = tuple[str, str]
+# A source and a target.
+Direction = tuple[str, str]
+_Sides = tuple[frozenset[str], frozenset[str]]
 
 # Links with the same fault that need more findings than this get a single summary.
 MAX_FINDINGS: Final = 3
@@ -46,10 +49,20 @@ def in_link_order(links: Iterable[Link]) -> list[Link]:
     return sorted(links, key=lambda link: [(len(name), name) for name in link])
 
 
-def summary(links: Collection[Link]) -> str:
+def summary(links: Collection[Link], one_way: Container[Direction] = ()) -> str:
     """Return a phrase that counts the links and names the first ones."""
-    named = [f"{one} – {other}" for one, other in in_link_order(links)]
+    named = [_name(link, one_way) for link in in_link_order(links)]
     return f"{len(links)} links ({phrases.listed(named, MAX_NAMES)})"
+
+
+def _name(link: Link, one_way: Container[Direction]) -> str:
+    direction = _direction(link, one_way)
+    return "only from {} to {}".format(*direction) if direction else " – ".join(link)
+
+
+def _direction(link: Link, one_way: Container[Direction]) -> Direction | None:
+    """Return the direction of a link that is among ``one_way``, if any."""
+    return next((ends for ends in (link, link[::-1]) if ends in one_way), None)
 
 
 def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
@@ -88,11 +101,14 @@ class _Fault:
         self._is_cut = is_cut
         self._is_bypassed = is_bypassed
         self._plural_effect = "are cut" if is_cut else f"are impaired: each {effect}"
+        self._one_way = evidence.derived(_one_way_cuts) if is_cut else set()
         self._kind = FindingKind.LINK_CUT if is_cut else FindingKind.LINK_IMPAIRED
 
     def obstacles(self, links: Sequence[Link], machines: set[str]) -> Iterator[Obstacle]:
         """Yield an obstacle for each pair of sides; many of them share one finding."""
-        pairs = list(sides(links))
+        directions = {link: _direction(link, self._one_way) for link in links}
+        pairs = list(sides(link for link in links if directions[link] is None))
+        pairs += _directed_sides(filter(None, directions.values()))
         shared = self._summarized(links) if len(pairs) > MAX_FINDINGS else None
         breaks = Breaks.EVERYTHING if self._is_cut else Breaks.NOTHING
         for near, far in pairs:
@@ -109,9 +125,12 @@ class _Fault:
         else:
             cause = f"The links that connect {own} with {others} {self._plural_effect}"
         links, so = in_link_order(product(near, far)), ""
+        is_one_way = links[0] in self._one_way
+        direction = f"from {own} to {listed(far, 'machines')}"
         if self._is_bypassed:
+            cause += f" only in the direction {direction}" if is_one_way else ""
             so = f"their pods' packets go {detours.through(evidence, links)}"
-        elif self._is_cut and (direction := _one_way(evidence, near, far)):
+        elif is_one_way:
             cause, so = f"{cause} in one direction", f"no packet passes {direction}"
         elif self._is_cut:
             so = "no packet passes between them"
@@ -120,9 +139,11 @@ class _Fault:
         return self._with_examples(finding, links)
 
     def _summarized(self, links: Sequence[Link]) -> Finding:
-        cause, so = f"{summary(links)} {self._plural_effect}", ""
+        cause, so = f"{summary(links, self._one_way)} {self._plural_effect}", ""
         if self._is_bypassed:
             so = f"the pods' packets go {detours.through(self._evidence, links)}"
+        elif any(_direction(link, self._one_way) for link in links):
+            so = "no packet passes in the directions that are cut"
         elif self._is_cut:
             so = "no packet passes between their ends"
         remedy = f"Restore the links; this command ends all injected faults: {suggest('heal')}"
@@ -159,7 +180,24 @@ def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     return f"Restore the link: {suggest('heal', *filter(None, ends))}"
 
 
-def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
-    """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
-    cut = [ends for ends in ((near, far), (far, near)) if _is_cut(evidence, *ends)]
-    return "from {} to {}".format(*(listed(e, "machines") for e in cut[0])) if len(cut) == 1 else ""
+def _one_way_cuts(evidence: Evidence) -> set[Direction]:
+    """Return the directions that are cut while the opposite one is not."""
+    names = {*evidence.topology.by_name, *evidence.nodes}
+    cut: set[Direction] = set()
+    for fault in machine_links(each.fault for each in evidence.topology.faults):
+        if fault.impairment.loss == 100:
+            near = {each.name for each in fault.near}
+            far = {each.name for each in fault.far} or names - near
+            cut.update(product(near, far), () if fault.one_way else product(far, near))
+    return {(source, target) for source, target in cut if (target, source) not in cut}
+
+
+def _directed_sides(directions: Iterable[Direction]) -> list[_Sides]:
+    """Group the sources that have the same targets."""
+    targets: dict[str, set[str]] = {}
+    for source, target in directions:
+        targets.setdefault(source, set()).add(target)
+    sources: dict[frozenset[str], set[str]] = {}
+    for source, own in targets.items():
+        sources.setdefault(frozenset(own), set()).add(source)
+    return [(frozenset(near), far) for far, near in sources.items()]
