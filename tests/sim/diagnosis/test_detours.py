@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -142,3 +143,18 @@ async def test_a_one_way_cut_with_a_detour_has_its_direction(podwire_cluster: Cl
             "The link between node-0 and node-2 is cut",
             "The link between node-3 and node-0 is cut only in the direction from node-3 to node-0",
         ]
+
+
+@pytest.mark.podwire(time="virtual", nodes=3, network="gossip", dns=False)
+async def test_the_cuts_of_a_removed_node_are_not_reported(podwire_cluster: Cluster) -> None:
+    async with podwire_cluster.cut("node-0", "node-2"):
+        evidence = await until(podwire_cluster, lambda found: found.nodes["node-0"]["detours"])
+    machines = tuple(each for each in evidence.topology.machines if each.name != "node-2")
+    node_objects = [each for each in evidence.all("Node") if each["metadata"]["name"] != "node-2"]
+    removed = evidence.with_facts(
+        topology=replace(evidence.topology, machines=machines),
+        nodes={name: node for name, node in evidence.nodes.items() if name != "node-2"},
+        objects={**evidence.objects, "Node": node_objects},
+    )
+    assert [each.kind for each in diagnose(evidence)] == ["link-cut"]
+    assert diagnose(removed) == []

@@ -66,12 +66,14 @@ def _direction(link: Link, one_way: Container[Direction]) -> Direction | None:
 
 
 def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
-    """Yield the impaired links, except those to ``failed`` machines."""
+    """Yield the impaired links, except those to ``failed`` machines and to removed nodes."""
     groups: dict[tuple[str, bool], dict[Link, None]] = {}
     for name, node in evidence.nodes.items():
         for each in () if name in failed else node["links"]:
             links = groups.setdefault((each["effect"], each["loss"] == 100), {})
-            peers = (peer for peer in each["peers"] if peer not in failed)
+            peers = (
+                peer for peer in each["peers"] if peer not in failed and _exists(evidence, peer)
+            )
             links |= {link_between(name, peer): None for peer in peers}
     machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
     machines -= {each.name for each in evidence.topology.of_kind("gateway")}
@@ -81,6 +83,12 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
         for is_bypassed, own in ((False, in_use), (True, list(bypassed))):
             fault = _Fault(evidence, effect, is_cut=is_cut, is_bypassed=is_bypassed)
             yield from fault.obstacles(own, machines)
+
+
+def _exists(evidence: Evidence, name: str) -> bool:
+    """Return whether a machine is in the cluster; a node can still know one that was removed."""
+    known = evidence.topology.by_name
+    return not known or name in known or name in evidence.nodes or bool(evidence.get("Node", name))
 
 
 def _is_bypassed(evidence: Evidence, link: Link, *, is_cut: bool) -> bool:
