@@ -53,6 +53,7 @@ def member_sessions(
         entry = _session(membership, member, address_of(member), now)
         if member.name == membership.own.name:
             entry["membership"] = "self"
+            entry["relays"] = parse_report(member.meta) is not None
         elif member.state is MemberState.LEFT:
             entry["membership"] = "left"
         elif not NodeTags.are_in(member.meta):

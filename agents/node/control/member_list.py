@@ -33,4 +33,5 @@ def member_list(services: Services, wants: Sequence[Wants]) -> MemberList | None
         "is_active": own["up"] and not services.units[own["daemon"]].gate.is_dead,
         "left": sorted(others & left),
         "unknown": sorted(others - left),
+        "relays": own.get("relays", False),
     }

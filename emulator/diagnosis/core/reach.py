@@ -14,6 +14,7 @@ from podwire.emulator.diagnosis.core.routing import (
     links,
     machines,
     membership,
+    relays,
     sandboxes,
     sessions,
     settings,
@@ -65,6 +66,7 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     roots += [*subnets.shared_subnets(evidence, roots)]
     roots += [*link_reports.reported_links(evidence, roots)]
     roots += [*sessions.failed_sessions(evidence, roots)]
+    relays.promote_failed_relays(evidence, roots)
     return fabric, sorted(roots, key=lambda each: each.finding.depth)
 
 

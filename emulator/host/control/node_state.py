@@ -182,6 +182,8 @@ class Session(TypedDict):
     membership: NotRequired[str]
     # Only of a gossip member that is not a node, such as a user's serf agent: its name.
     agent: NotRequired[str]
+    # Only of the entry "self": see ``MemberList.relays``.
+    relays: NotRequired[bool]
 
 
 class MemberList(TypedDict):
@@ -195,6 +197,8 @@ class MemberList(TypedDict):
     # The machines that it lists as left, and those that it does not list, such as servers.
     left: list[str]
     unknown: list[str]
+    # Whether the node relays packets around broken links while the daemon works.
+    relays: NotRequired[bool]
 
 
 class DroppedFlow(TypedDict):

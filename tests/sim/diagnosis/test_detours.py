@@ -158,3 +158,18 @@ async def test_the_cuts_of_a_removed_node_are_not_reported(podwire_cluster: Clus
     )
     assert [each.kind for each in diagnose(evidence)] == ["link-cut"]
     assert diagnose(removed) == []
+
+
+@pytest.mark.podwire(time="virtual", nodes=4, network="gossip", dns=False)
+async def test_the_crash_of_the_only_relay_ranks_above_the_cuts(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    async with line(cluster):
+        async with cluster.crash("node-1/gossip"):
+            await until(cluster, lambda found: not found.nodes["node-0"]["detours"])
+            first, *others = await cluster.diagnose()
+            assert first.kind == "daemon-crashed"
+            assert "No other relay connects node-2 and node-3 with node-0." in first.effects
+            assert {each.kind for each in others} == {"link-cut"}
+        # The end of the line relays nothing.
+        async with cluster.crash("node-3/gossip"):
+            assert (await cluster.diagnose())[0].kind == "link-cut"

@@ -50,7 +50,7 @@ def splits(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
     gaps = [*left, *unknown]
     if not gaps:
         return
-    parts = _parts(lists.keys(), gaps)
+    parts = connected_parts(lists.keys(), gaps)
     first = gaps[0][0]
     reason = _who_has_left(left) if left else _who_is_unknown(unknown)
     cause = f"The {lists[first]['daemon']} cluster is split{_describe_parts(parts)}: {reason}"
@@ -61,8 +61,8 @@ def splits(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
         yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, near, far)
 
 
-def _parts(names: Collection[str], gaps: Sequence[_Gap]) -> list[list[str]]:
-    """Return the groups of nodes that are connected by mutual membership, the largest first."""
+def connected_parts(names: Collection[str], gaps: Sequence[_Gap]) -> list[list[str]]:
+    """Return the groups of nodes that pairs without a gap connect, the largest first."""
     apart: dict[str, set[str]] = {name: set() for name in names}
     for name, peer in gaps:
         apart[name].add(peer)
