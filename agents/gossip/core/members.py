@@ -48,7 +48,7 @@ _SETTLED: Final = (MemberState.ALIVE, MemberState.LEFT)
 # How long expected members may take to start, and how much longer for each: they share a host.
 START_S: Final = 2.0
 START_EACH_S: Final = 0.3
-# The additional time for a refutation that must cross very slow links: the longest round trip.
+# The additional time for a refutation that must cross very slow links or starved relays.
 DISTANT_S: Final = 10.0
 
 
@@ -78,8 +78,9 @@ class MemberTable:
         expected: Collection[MemberRecord] = (),
     ) -> None:
         self.own_name = own.name
-        # The members that get DISTANT_S more to refute a suspicion.
+        # The members that get DISTANT_S more to refute a suspicion, and whether all do.
         self.distant: set[str] = set()
+        self.are_all_distant = False
         # What has changed since the owner last emptied this list.
         self.changes: list[Change] = []
         self.is_leaving = False
@@ -396,7 +397,11 @@ class MemberTable:
 
     def deadline(self, name: str) -> float:
         """Return when a suspected member will be declared dead."""
-        return self._suspicions[name].until + (DISTANT_S if name in self.distant else 0.0)
+        return self._suspicions[name].until + (DISTANT_S if self.is_distant(name) else 0.0)
+
+    def is_distant(self, name: str) -> bool:
+        """True if a member's refutation may take much longer than usual."""
+        return self.are_all_distant or name in self.distant
 
     def get_timer(self) -> float | None:
         """When the next suspicion times out."""

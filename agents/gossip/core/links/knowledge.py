@@ -55,7 +55,7 @@ class RoutingKnowledge(LinkKnowledge):
     def _is_overdue(self, suspect: str, now: float) -> bool:
         """True if a suspect has had time to refute, and only lacks confirmations to be failed."""
         suspicion = self._table.suspicion(suspect)
-        if suspicion is None or suspect in self._table.distant:
+        if suspicion is None or self._table.is_distant(suspect):
             return False
         shortest_s = self._settings.suspicion_s(len(self._graph.nodes), expected=0, confirmations=0)
         return now - suspicion.since > shortest_s

@@ -42,6 +42,8 @@ RECOVERY_ANSWERS_AFTER_LONG_SILENCE: Final = 3
 LONG_SILENCE: Final = 8
 # The answers in a row after which a lossy link is pinged quickly, to see whether it has recovered.
 PROMISING_ANSWERS: Final = 2
+# More patience than this means that the host is overloaded.
+BUSY_PATIENCE: Final = 1.5
 # The pings that a link remembers, and so the longest silence of a very lossy link, in retries.
 MAX_PENDING: Final = 100
 # An ack counts until this long after its ping, which is also memberlist's TCP timeout.
@@ -89,6 +91,11 @@ class LinkPolicy:
     def retry_s(self) -> float:
         """The time after which an unanswered ping is repeated."""
         return self.timeout_s / RETRIES
+
+    @property
+    def is_host_busy(self) -> bool:
+        """True if a lack of CPU time can explain long round trips."""
+        return self.patience > BUSY_PATIENCE
 
     @property
     def quick_s(self) -> float:

@@ -38,8 +38,6 @@ RETEST_PAUSE_S: Final = 1 / 3
 FRESH_TIMEOUTS: Final = 4
 # A round trip of this many timeouts takes a large share of the time to refute a suspicion.
 VERY_SLOW_TIMEOUTS: Final = 1.5
-# With more patience than this, the host is so busy that it explains a long round trip.
-BUSY_PATIENCE: Final = 1.5
 # A survey's result is trusted for this long.
 SURVEY_VALID_S: Final = 30.0
 
@@ -324,7 +322,7 @@ class LinkMonitor:
 
     def _record_latency(self, link: Link, now: float) -> None:
         address, limit_s = link.route.target, VERY_SLOW_TIMEOUTS * self._policy.timeout_s
-        if self._policy.patience > BUSY_PATIENCE:
+        if self._policy.is_host_busy:
             return
         if link.round_trip.seconds > limit_s and address not in self.very_slow:
             self.very_slow.add(address)

@@ -325,6 +325,8 @@ class Router:
         if self._graph.own not in self._graph.nodes:
             return
         self._policy.patience = 1 + PATIENCE_EACH_STALL_S * self._time.recent_stalls_s
+        # On a busy host, each relay of a refutation waits for the CPU.
+        self._table.are_all_distant = self._policy.is_host_busy and not self._graph.is_full_mesh
         if self._watch_at <= now:
             self._ping_watched_nodes(now)
         if self.accusations.verify_at <= now:

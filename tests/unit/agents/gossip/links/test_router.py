@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from podwire.agents.gossip.core.links.report import LinkProblem
 from podwire.agents.gossip.core.membership import PORT
 from podwire.agents.gossip.core.messages import MAX_META, Dead, emit_message
@@ -151,3 +153,20 @@ def test_nodes_behind_a_dead_relay_are_suspected_before_its_long_suspicion_ends(
     # No other node can confirm node-0's suspicions.
     states = [record.state for record in member(network, 0).members()[1:]]
     assert states == [MemberState.SUSPECT] * 3
+
+
+def test_a_starved_node_gives_a_suspect_more_time_while_a_link_is_broken() -> None:
+    network = started(5, (1, 2))
+    cut(network, [(1, 2)])
+    run(network, 3)
+    network.kill(4)
+    node = member(network, 0)
+    while node.suspicion("node-4") is None:
+        run(network, 0.1)
+    run(network, 1.5)
+    suspicion = node.suspicion("node-4")
+    assert suspicion.until - suspicion.since == pytest.approx(4)
+    for _ in range(2):
+        node.handle_timer(now=node.get_timer() + 0.5)
+    suspicion = node.suspicion("node-4")
+    assert suspicion.until - suspicion.since == pytest.approx(14)
