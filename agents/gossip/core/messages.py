@@ -48,7 +48,8 @@ class Ping(NamedTuple):
     memberlist ignores the other fields.  ``requester`` is the member that gets no answer itself, if
     the ping is for one.  A link test is no probe, and its ack carries nothing.  With ``via``, the
     ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
-    same way.  ``digest`` summarizes the sender's link-state graph.
+    same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
+    ``digest`` summarizes the sender's link-state graph.
     """
 
     seq: int

@@ -38,8 +38,10 @@ U16, U32 = st.integers(0, 2**16 - 1), st.integers(0, 2**32 - 1)
 NAMES = st.text(max_size=60)
 META = st.binary(max_size=512)
 VERSIONS = st.binary(min_size=6, max_size=6)
+FAMILIES = st.sampled_from((0, 4, 6))
+PINGS = st.builds(Ping, U32, NAMES, U32, U16, NAMES, NAMES, st.booleans(), U32, FAMILIES, U32)
 IN_PACKETS = st.one_of(
-    st.builds(Ping, U32, NAMES, U32, U16, NAMES, NAMES),
+    PINGS,
     st.builds(IndirectPing, U32, U32, U16, NAMES, st.booleans(), U32, U16, NAMES),
     st.builds(Ack, U32, st.binary(max_size=200)),
     st.builds(Nack, U32),
@@ -58,7 +60,7 @@ STATES = st.builds(
 IN_STREAMS = st.one_of(
     STATES,
     st.builds(User, st.binary(max_size=2000)),
-    st.builds(Ping, U32, NAMES, U32, U16, NAMES),
+    PINGS,
     st.builds(Ack, U32, st.binary(max_size=200)),
     st.builds(ErrorResponse, NAMES),
 )

@@ -19,7 +19,7 @@ from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.report import parse_report, with_report
 from podwire.agents.gossip.core.links.traffic import TrafficWatch
 from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
-from podwire.agents.gossip.core.member import emit_alive
+from podwire.agents.gossip.core.member import GONE, emit_alive
 from podwire.agents.gossip.core.messages import IndirectPing, Ping, Suspect, emit_message
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
@@ -82,7 +82,14 @@ class Router:
         self._links = LinkMonitor(
             graph, pinger, policy, self, rng=rng, retest_interval_s=interval_s
         )
-        self._tunnels = TunnelMonitor(graph, pinger, policy, self._links, interval_s=interval_s)
+        self._tunnels = TunnelMonitor(
+            graph,
+            pinger,
+            policy,
+            self._links,
+            notify_relay=self._notify_relay,
+            interval_s=interval_s,
+        )
         self._single_relays = SingleRelays(
             graph, self._links, self._ask_relay, rng=rng, interval_s=interval_s
         )
@@ -222,9 +229,15 @@ class Router:
         self._compute_at = min(self._compute_at, max(now, self._computed_at + pause_s))
 
     def joined(self, now: float) -> None:
-        """Sweep if the cluster that this node has joined has broken links."""
+        """Sweep if the cluster that this node has joined has broken links.
+
+        Its first peer may be cut off from others, so this node also introduces itself to all.
+        """
         if not self._graph.is_full_mesh:
             self._links.sweep(now)
+            own, records = self._table.own, self._table.unsorted()
+            others = (each for each in records if each != own and each.state not in GONE)
+            self._outbox.send_to_each(others, emit_alive(own))
 
     def pinged(self, ping: Ping, sender: int, now: float) -> None:
         """Handle the routing's share of a ping from the member at ``sender``."""
@@ -233,8 +246,11 @@ class Router:
         self._links.heard_from(sender, now)
         requester = self._graph.address_of(ping.requester)
         if self._graph.is_peer(requester) and requester not in self._links.down:
-            # The requester has missed an ack from this node.
-            self._links.expect_down(requester, now)
+            if ping.family in self._traffic:
+                self._tunnels.neighbor_is_silent(requester, ping.family, now)
+            else:
+                # The requester has missed an ack from this node.
+                self._links.expect_down(requester, now)
         if (
             ping.digest
             and self._graph.is_peer(sender)
@@ -290,6 +306,14 @@ class Router:
         if self._alarm and self._links.is_sweeping:
             messages.append(self._alarm)
         self._outbox.send_exactly(target.ip, target.port, messages)
+
+    def _notify_relay(self, route: Route) -> None:
+        relay, target = self._graph.nodes.get(route.via), self._graph.nodes.get(route.target)
+        if relay is not None and target is not None:
+            own, seq = self._table.own, self._pinger.next_seq()
+            ping = Ping(seq, relay.name, own.ip, own.port, own.name, is_link_test=True)
+            ping = ping._replace(requester=target.name, family=route.family)
+            self._outbox.send_exactly(relay.ip, relay.port, [emit_message(ping)])
 
     def _ask_relay(self, relay: int, target: int) -> int:
         own, nodes, seq = self._table.own, self._graph.nodes, self._pinger.next_seq()

@@ -6,7 +6,8 @@ forward.  So pings also travel inside the tunnel, and their acks return the same
 - If a neighbor receives pod packets and sends none back, it is pinged through its tunnel.  If that
   fails although ordinary pings succeed, the link has no tunnel.
 - While a relay receives pod packets, the nodes right behind it are pinged through it, in turn.  If
-  that fails although both links are reported as clean, the relay does not forward.
+  that fails, the relay is asked to test its own tunnel to that node.  If both links are still
+  reported as clean afterwards, the relay does not forward.
 
 A route that has failed is retested until it works, even when no traffic uses it any more.
 """
@@ -19,6 +20,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.gossip.core.links.link import Link, LinkState, Route
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
@@ -31,7 +34,10 @@ RELAY_TOLERANCE: Final = 4.0
 
 
 class TunnelMonitor:
-    """``has_news`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed."""
+    """``has_news`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed.
+
+    ``notify_relay`` asks the relay of a route to test its tunnel to the route's target.
+    """
 
     def __init__(
         self,
@@ -40,6 +46,7 @@ class TunnelMonitor:
         policy: LinkPolicy,
         links: LinkMonitor,
         *,
+        notify_relay: Callable[[Route], None],
         interval_s: float,
     ) -> None:
         self.has_news = False
@@ -47,6 +54,7 @@ class TunnelMonitor:
         self._pinger = pinger
         self._policy = policy
         self._links = links
+        self._notify_relay = notify_relay
         self._interval_s = interval_s
         # At most one test of the tunnel and one of the relaying, for each neighbor and IP family.
         self._tests: dict[Route, Link] = {}
@@ -142,6 +150,7 @@ class TunnelMonitor:
             if test.overdue_at <= now and route not in self._overdue:
                 self._overdue.add(route)
                 self._links.check(route.via, now)
+                self._check_second_link(route)
         elif route not in self._failed:
             if not self._is_conclusive(route):
                 self._end(route)
@@ -149,6 +158,10 @@ class TunnelMonitor:
             self._failed.add(route)
             self.has_news = True
             self._retest_at = min(self._retest_at, now + self._interval_s)
+
+    def _check_second_link(self, route: Route) -> None:
+        if route.via != route.target:
+            self._notify_relay(route)
 
     def get_timer(self) -> float:
         """Return when ``handle_timer`` has something to do."""
@@ -158,6 +171,7 @@ class TunnelMonitor:
         """Retest the routes that have failed."""
         if self._retest_at <= now:
             for route in sorted(self._failed):
+                self._check_second_link(route)
                 self._tests[route].check(now)
                 self._pinger.schedule(self._tests[route])
             self._retest_at = now + self._interval_s if self._failed else math.inf

@@ -166,7 +166,19 @@ def test_a_starved_node_gives_a_suspect_more_time_while_a_link_is_broken() -> No
     run(network, 1.5)
     suspicion = node.suspicion("node-4")
     assert suspicion.until - suspicion.since == pytest.approx(4)
-    for _ in range(2):
-        node.handle_timer(now=node.get_timer() + 0.5)
+    resumed_at = node.get_timer() + 1.0
+    node.handle_timer(now=resumed_at)
+    while (due_at := node.get_timer()) < resumed_at + 1.0:
+        node.handle_timer(now=due_at)
     suspicion = node.suspicion("node-4")
     assert suspicion.until - suspicion.since == pytest.approx(14)
+
+
+def test_a_relay_is_not_blamed_for_a_dropped_tunnel_behind_it() -> None:
+    # node-0 relays from node-1 to node-2, and also has a path to node-3, which carries no traffic.
+    network = started(5, (1, 2))
+    cut(network, [(1, 2), (1, 3)])
+    network.graph.tunnel_drops.add((0, 3))
+    run(network, 15)
+    assert member(network, 0).link_problems == {"node-3": LinkProblem.NO_TUNNEL}
+    assert member(network, 1).next_hops == {"node-2": "node-0", "node-3": "node-4"}
