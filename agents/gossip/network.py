@@ -42,6 +42,7 @@ class Gossip(Network):
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
     transport: ClassVar[str] = "IP in IP"
+    failure_event: ClassVar[str] = "member failed"
     protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
     scenario = Path(__file__).with_name("scenario.yaml")
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)

@@ -89,6 +89,9 @@ class Network:
     intended_drops: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
+    # For ``podwire compare``: the logged event with which a daemon declares another node failed.
+    # flannel detects no failures, and BGP closes a session without a conclusion about the node.
+    failure_event: ClassVar[str] = ""
     # The daemons that faults and ``systemctl`` can stop; only built-in networks have them so far.
     units: ClassVar[tuple[str, ...]] = ()
     # The one of ``units`` that enforces policies, which diagnosis names if it is down.

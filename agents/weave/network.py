@@ -53,6 +53,7 @@ class Weave(Network):
         "egress": "-A WEAVE-NPC-EGRESS ",
     }
     transport: ClassVar[str] = "Weave's mesh"
+    failure_event: ClassVar[str] = "peer gone"
     protocol_view = "Weave's mesh", Path(__file__).with_name("protocol.yaml")
     units: ClassVar[tuple[str, ...]] = (WEAVE, WEAVE_NPC)
     policy_unit: ClassVar[str] = WEAVE_NPC

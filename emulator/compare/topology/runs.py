@@ -7,12 +7,13 @@ import contextlib
 import random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.log_lines import LogLines
 from podwire.emulator.compare.processes import cluster_name, process_cluster
 from podwire.emulator.compare.runs import VIRTUAL_TIME, attempt, run_each
-from podwire.emulator.compare.topology.core.false_failures import FAILURE_EVENTS, FalseFailures
+from podwire.emulator.compare.topology.core.false_failures import FalseFailures
 from podwire.emulator.compare.topology.core.results import Result
 from podwire.emulator.compare.topology.experiment import Experiment
 from podwire.emulator.compare.topology.text import describe
@@ -59,8 +60,8 @@ def _attempt(job: Job) -> Result | Failure:
 def run(job: Job, report: Callable[[str], None]) -> Result:
     """Run one job; ``report`` is called before each step."""
     report("starting nodes")
-    event = FAILURE_EVENTS.get(find(job.condition.network).settings["type"])
-    failures = None if event is None else FalseFailures(event, job.graph)
+    event = networks.find(find(job.condition.network).settings["type"]).failure_event
+    failures = FalseFailures(event, job.graph) if event else None
     if job.condition.measured_with == VIRTUAL_TIME:
         values = simulate(lambda world: _simulated(world, job, failures, report), seed=job.seed)
     else:

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from podwire.emulator.compare.topology.core.graph import Graph
-
-# The event with which a network's daemon declares another node failed, by the network's type.
-# flannel detects no failures, and BGP closes a session without a conclusion about the node.
-FAILURE_EVENTS: Final = {"gossip": "member failed", "weave": "peer gone"}
 
 
 class FalseFailures:
