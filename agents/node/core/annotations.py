@@ -19,6 +19,10 @@ POD_SUBNETS: Final = "podwire.dev/pod-subnets"
 # {"172.17.4.201": {"fault": "node-0 ↔ node-1 is cut …", "loss": 100, "via": "172.17.4.203"}}.
 # ``loss`` is in percent, ``via`` is the first relay.
 LINKS: Final = "podwire.dev/links"
+# All annotations of an object may have 256 KiB.  A fault's description names all of its machines,
+# and is repeated for each link, so both its length and the number of links are limited.
+MAX_FAULT_TEXT: Final = 160
+MAX_LINKS: Final = 300
 
 
 def pod_cidr_annotation(subnets: Iterable[Prefix], families: Iterable[int]) -> dict[str, str]:
@@ -36,11 +40,21 @@ def network_annotations(
     ``faults`` and ``detours`` have addresses of machines.
     """
     links: dict[str, dict[str, Any]] = {
-        address: {"fault": fault.reason, "loss": fault.loss} for address, fault in faults.items()
+        address: {"fault": _shortened(fault.reason), "loss": fault.loss}
+        for address, fault in faults.items()
     }
     for address, helper in detours.items():
         links.setdefault(address, {})["via"] = helper
+    links = dict(sorted(links.items())[:MAX_LINKS])
     return {
         POD_SUBNETS: ",".join(subnets),
         LINKS: json.dumps(links, sort_keys=True, ensure_ascii=False) if links else "",
     }
+
+
+def _shortened(text: str) -> str:
+    """Replace the middle of a long text; its end names the fault and its remedy."""
+    if len(text) <= MAX_FAULT_TEXT:
+        return text
+    half = MAX_FAULT_TEXT // 2
+    return f"{text[: half - 1]}…{text[-half:]}"
