@@ -347,6 +347,10 @@ class Membership:
                     self._put_off_gossip(now)
                 if self._router is not None:
                     self._router.accusations.contest_if_failed(message, ip)
+            case Suspect() | Dead() if self._router and self._router.accusations.is_hearsay(
+                message, ip
+            ):
+                pass
             case Suspect():
                 self._take_suspicion(message, ip, now)
             case Dead():

@@ -39,11 +39,6 @@ _LINK_PROBLEMS: Final = {
 MAX_NAMES: Final = 3
 
 
-def detours(membership: Membership) -> Mapping[str, str]:
-    """Map each node that is not reached directly to the first relay on the path to it."""
-    return membership.next_hops
-
-
 def member_sessions(
     membership: Membership, address_of: Callable[[MemberRecord], int], now: float
 ) -> list[Session]:

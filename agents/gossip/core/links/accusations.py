@@ -54,6 +54,16 @@ class Accusations:
         suspicion = self._table.suspicion(death.node)
         return suspicion is None or now - suspicion.since < self._refutation_s
 
+    def is_hearsay(self, accusation: Suspect | Dead, sender: int) -> bool:
+        """True if a node that has no path from here accuses a third one.
+
+        It can send but not receive, so it suspects everyone, and never learns of a refutation.
+        """
+        graph = self._graph
+        has_no_path = sender in graph.failed or sender in graph.cut_off
+        is_about_third = accusation.node not in (self._table.own_name, accusation.accuser)
+        return has_no_path and is_about_third and sender in self._links.down
+
     def contest_if_failed(self, alive: Alive, sender: int) -> None:
         """Tell the sender of a record that its node has failed here, so that it can refute that."""
         failed = self._graph.failed.get(alive.ip)

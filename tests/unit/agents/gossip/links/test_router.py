@@ -182,3 +182,14 @@ def test_a_relay_is_not_blamed_for_a_dropped_tunnel_behind_it() -> None:
     run(network, 15)
     assert member(network, 0).link_problems == {"node-3": LinkProblem.NO_TUNNEL}
     assert member(network, 1).next_hops == {"node-2": "node-0", "node-3": "node-4"}
+
+
+def test_a_node_that_can_only_send_raises_no_lasting_suspicions() -> None:
+    network = started(5)
+    network.graph.cuts.update((other, 4) for other in range(4))
+    run(network, 10)
+    assert member(network, 0).member("node-4").state is MemberState.DEAD
+    seen = []
+    network.on_state = lambda observer, node, record: seen.append(observer)
+    run(network, 60)
+    assert {*seen} == {4}
