@@ -78,7 +78,7 @@ def record(scenario: Any, **options: Any) -> Replay:
 
     # Virtual time needs an event loop of its own.
     with ThreadPoolExecutor() as thread:
-        return thread.submit(podwire.run, main, time="virtual").result()
+        return thread.submit(podwire.run, main, time="virtual", seed=1).result()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -251,8 +251,16 @@ async def test_the_reason_survives_an_origin_that_is_reported_late(page: Page) -
     assert "no ack, directly or through" in entries[0]
 
 
-async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> None:
-    refuted = gossip.find("note", label="refuted")[-1]
+async def pause_daemon_until_suspected(cluster: podwire.Cluster, replay: Replay) -> None:
+    """Cause one refutation; a node whose links failed would also advertise those."""
+    async with cluster.hang("node-2/gossip"):
+        await replay.until(lambda: len(replay.find("belief", state="suspect")) == 3)
+
+
+async def test_a_refutation_is_shown_at_its_node(page: Page) -> None:
+    replay = record(pause_daemon_until_suspected, network="gossip", nodes=4)
+    await show(page, replay.lines)
+    [refuted] = replay.find("note", label="refuted")
     await seek(page, refuted["t"] + DELAY_S)
     assert "refuted" in await values(page, ".tag-box")
     assert any(refuted["text"] in each for each in await values(page, ".entries li"))
@@ -262,11 +270,7 @@ async def test_a_refutation_is_shown_at_its_node(page: Page, gossip: Replay) -> 
 async def test_a_refutation_before_the_first_report_is_listed_and_counted(
     page: Page, offset_s: float
 ) -> None:
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        async with cluster.hang("node-2"):
-            await replay.until(lambda: len(replay.find("belief", state="suspect")) == 3)
-
-    replay = record(scenario, network="gossip", nodes=4)
+    replay = record(pause_daemon_until_suspected, network="gossip", nodes=4)
     # A process that resumes refutes before it is subscribed to again, unlike a simulated one.
     [note] = replay.find("note", node="node-2", label="refuted")
     learned = replay.find("belief", update=note["update"])[0]
