@@ -78,7 +78,7 @@ def record(scenario: Any, **options: Any) -> Replay:
 
     # Virtual time needs an event loop of its own.
     with ThreadPoolExecutor() as thread:
-        return thread.submit(podwire.run, main, time="virtual", seed=1).result()
+        return thread.submit(podwire.run, main, time="virtual").result()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
