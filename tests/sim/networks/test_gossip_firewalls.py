@@ -70,6 +70,9 @@ def test_a_connection_returns_to_the_relay_that_saw_its_handshake() -> None:
             async with cluster.cut("node-0", "node-2"):
                 reader, writer = await cluster.network("client").open_connection(address, 7)
                 await assert_echoes()
+                tracked = await cluster.exec("node-1", "conntrack", "-L")
+                assert "dport=7946" in tracked.stdout
+                assert "dport=7 " not in tracked.stdout
             while "links=down" in (await cluster.exec("node-0", "serf", "members")).stdout:
                 await asyncio.sleep(0.5)
             for _ in range(10):

@@ -9,7 +9,7 @@ import pytest
 
 from podwire.agents.gossip.core.links.report import LinkProblem
 from podwire.agents.gossip.core.membership import PORT
-from podwire.agents.gossip.core.messages import MAX_META, Dead, emit_message
+from podwire.agents.gossip.core.messages import MAX_META, Dead, Suspect, emit_message
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags, parse_tags
@@ -184,12 +184,12 @@ def test_a_relay_is_not_blamed_for_a_dropped_tunnel_behind_it() -> None:
     assert member(network, 1).next_hops == {"node-2": "node-0", "node-3": "node-4"}
 
 
-def test_a_node_that_can_only_send_raises_no_lasting_suspicions() -> None:
+def test_a_node_that_can_only_send_cannot_raise_a_suspicion() -> None:
     network = started(5)
     network.graph.cuts.update((other, 4) for other in range(4))
     run(network, 10)
-    assert member(network, 0).member("node-4").state is MemberState.DEAD
-    seen = []
-    network.on_state = lambda observer, node, record: seen.append(observer)
-    run(network, 60)
-    assert {*seen} == {4}
+    node = member(network, 0)
+    assert node.member("node-4").state is MemberState.DEAD
+    accusation = Suspect(node.member("node-1").incarnation, "node-1", "node-4")
+    node.receive_datagram(emit_message(accusation), FIRST_IP + 4, PORT, now=network.now)
+    assert node.member("node-1").state is MemberState.ALIVE
