@@ -130,7 +130,9 @@ async def test_an_incident_can_be_paused_saved_and_replayed_without_a_server(
     page: Page, cluster: Podwire, ui: Ui, tmp_path: Path
 ) -> None:
     def saved() -> list[Path]:
-        return list(tmp_path.glob(f"podwire-{cluster.name}-*.html"))
+        # Chromium reserves the name with an empty file, and replaces it with the complete one.
+        paths = tmp_path.glob(f"podwire-{cluster.name}-*.html")
+        return [path for path in paths if path.stat().st_size]
 
     rule = ("INPUT", "-p", "udp", "-m", "comment", "--comment", HOSTILE, "-j", "DROP")
     await page.click("#views button", "Protocol")
