@@ -51,6 +51,8 @@ class Links:
         self._topology: Topology | None = None
         # By the names of source and destination; "" is everything outside the cluster.
         self._impairments: dict[tuple[str, str], tuple[Impairment, ...]] = {}
+        # The result of ``faults``, until the faults or the machines change.
+        self._faulty_links: dict[str, Impairment] | None = None
         # Called when the impairments have changed.
         self.on_change: list[Callable[[], None]] = []
 
@@ -79,8 +81,13 @@ class Links:
         """Return whether all packets from a machine are lost."""
         return bool(self._faults) and any(each.loss == 100 for each in self.incoming(ip))
 
-    def faults(self) -> dict[str, Impairment]:
+    def faults(self) -> Mapping[str, Impairment]:
         """Return the highest loss and all reasons of each faulty link, by the peer's address."""
+        if self._faulty_links is None:
+            self._faulty_links = self._find_faulty_links()
+        return self._faulty_links
+
+    def _find_faulty_links(self) -> dict[str, Impairment]:
         found, own = {}, machine(self._own)
         for ip, name in self._machines.items() if self._faults else ():
             if name != self._own:
@@ -186,6 +193,7 @@ class Links:
                 self._changed()
 
     def _changed(self) -> None:
+        self._faulty_links = None
         for call in list(self.on_change):
             call()
 

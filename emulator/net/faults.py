@@ -156,9 +156,21 @@ class LinkFault:
     one_way: bool = False
     # The sides as sets: one can have a thousand machines.
     _sides: tuple[frozenset[Target], ...] = field(init=False, compare=False, repr=False)
+    # The impairment with a reason, which names all of those machines.
+    _explained: Impairment = field(init=False, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "_sides", (frozenset(self.near), frozenset(self.far)))
+        explained = self.impairment
+        if not explained.reason:
+            reason = f"{self}{HEAL_HINT}"
+            explained = explained._replace(reason=reason, origin=DropOrigin.LINK_FAULT)
+        object.__setattr__(self, "_explained", explained)
+
+    @property
+    def explained_impairment(self) -> Impairment:
+        """The impairment with its own reason, or else with this fault as the reason."""
+        return self._explained
 
     @property
     def targets(self) -> tuple[Target, ...]:
@@ -292,13 +304,7 @@ def impairments(
     Each endpoint is given as the targets that it matches; an unknown one matches none.  The
     highest loss comes first.
     """
-    found = (
-        fault.impairment
-        if fault.impairment.reason
-        else fault.impairment._replace(reason=f"{fault}{HEAL_HINT}", origin=DropOrigin.LINK_FAULT)
-        for fault in faults
-        if fault.affects(source, destination)
-    )
+    found = (fault.explained_impairment for fault in faults if fault.affects(source, destination))
     return tuple(sorted(found, key=lambda each: -each.loss))
 
 
