@@ -252,9 +252,23 @@ class Prober:
             self._next_at = now
         if member.name in self._table.claims:
             self._table.not_found(member.name, now)
-        elif not self._table.is_awaited(member.name, now) and not links.is_unreliable(member):
+        elif not self._is_silence_explained(member, now):
             accusation = Suspect(member.incarnation, member.name, self._table.own_name)
             self._table.suspect(accusation, now, tuple(helper.name for helper in probe.helpers))
+
+    def _is_silence_explained(self, member: MemberRecord, now: float) -> bool:
+        """True if a member is still starting, or its link explains why a probe has failed.
+
+        The link may have been found to be down after the probe began.  The indirect pings can then
+        still confirm another member's suspicion.
+        """
+        links = self._selection.links
+        is_suspected = self._table.suspicion(member.name) is not None
+        return (
+            self._table.is_awaited(member.name, now)
+            or links.is_unreliable(member)
+            or (not is_suspected and links.is_probed_by_others(member, now))
+        )
 
     def _next_seq(self) -> int:
         self._seq = (self._seq + 1) % PROBE_SEQUENCES

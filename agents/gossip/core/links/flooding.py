@@ -4,13 +4,15 @@ Random gossip reaches everyone only in a dense mesh: the hub of a star would hav
 by chance.  So a node that learns something new also passes it to those of its neighbors that the
 sender has no good link to.  In a full mesh there are none, and nothing is sent.
 
+A sweep is likely to find more links down, so the updates for a neighbor that has not answered it
+yet are held back until it does.
+
 That relies on the senders' reports, which can be out of date; ``digests`` repairs what is missed.
 """
 
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -38,24 +40,36 @@ class Flooding:
         self._graph = graph
         self._links = links
         self._updates: dict[str, _Update] = {}
+        # The messages for the neighbors that a sweep is waiting for: one about each member at most.
+        self._held: dict[int, dict[str, bytes]] = {}
         self.send_at = math.inf
 
     def put(self, about: str, message: bytes, sender: int, now: float, also_to: int = 0) -> None:
         """Queue an update from ``sender``, which is this node's address for its own ones."""
         self._updates[about] = _Update(message, sender, also_to)
+        self._send_soon(now)
+
+    def link_answered(self, neighbor: int, now: float) -> None:
+        """Send the updates that were held back for a neighbor."""
+        if neighbor in self._held:
+            self._send_soon(now)
+
+    def _send_soon(self, now: float) -> None:
         delay_s = BATCH_S + BATCH_EACH_NODE_S * len(self._graph.nodes)
         self.send_at = min(self.send_at, now + delay_s)
 
     def take(self) -> list[tuple[int, list[bytes]]]:
         """Return neighbors with the messages to send to each; a lossy one is listed repeatedly."""
         neighbors = self._links.neighbors()
-        outgoing: defaultdict[int, list[bytes]] = defaultdict(list)
-        for message, sender, also_to in self._updates.values():
+        outgoing = {target: held for target, held in self._held.items() if target in neighbors}
+        for about, (message, sender, also_to) in self._updates.items():
             for target in self._missed_by(sender, neighbors) | (neighbors & {also_to}):
-                outgoing[target].append(message)
+                outgoing.setdefault(target, {})[about] = message
+        in_doubt = outgoing.keys() & self._links.awaited_by_sweep()
+        self._held = {target: outgoing.pop(target) for target in in_doubt}
         self._updates, self.send_at = {}, math.inf
         return [
-            (target, outgoing[target])
+            (target, list(outgoing[target].values()))
             for target in sorted(outgoing)
             for _ in range(LOSSY_COPIES if self._is_lossy(target) else 1)
         ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from podwire.agents.gossip.core.links.paths import last_hops
+from podwire.agents.gossip.core.links.paths import first_relays, last_hops
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report, parse_report
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
@@ -33,6 +33,8 @@ class Graph:
         self.next_hops: dict[int, int] = {}
         # The nodes that have no path.
         self.cut_off: set[int] = set()
+        # The first relay to each of those on a path with a link that only one end reports as down.
+        self.last_resort_hops: dict[int, int] = {}
 
     def update(self, name: str, record: MemberRecord | None) -> int:
         """Apply a member's new record, or its removal; return an address that it has given up."""
@@ -134,17 +136,36 @@ class Graph:
     # -- paths -------------------------------------------------------------------------------------
 
     def compute_paths(self) -> None:
-        """Update ``next_hops`` and ``cut_off``."""
+        """Update ``next_hops``, ``cut_off`` and ``last_resort_hops``."""
         self.next_hops, self.cut_off, self._last_hops = {}, set(), None
+        self.last_resort_hops = {}
         if self.is_full_mesh or self.own not in self.nodes:
             return
         self._last_hops = last_hops(
             self.own, self._reports, suspected=self.suspected, never_relays=self.of_earlier_release
         )
         self.cut_off = self.nodes.keys() - self._last_hops.keys() - {self.own}
-        for node, previous in self._last_hops.items():
-            if previous != self.own:
-                self.next_hops[node] = self.next_hops.get(previous, previous)
+        self.next_hops = first_relays(self.own, self._last_hops)
+        if self.cut_off:
+            self.last_resort_hops = self._paths_over_disputed_links()
+
+    def _paths_over_disputed_links(self) -> dict[int, int]:
+        """Return the first relays to the nodes without a path, if one end's report is wrong.
+
+        A very lossy link can appear to be down for a moment.  If it is the only way, packets are
+        better sent over it than over a direct link that both ends know to be down.
+        """
+        agreed = {}
+        for address, report in self._reports.items():
+            down = (peer for peer in report.down if self._reports_as_down(peer, address))
+            agreed[address] = Report(down=frozenset(down))
+        previous = last_hops(self.own, agreed, never_relays=self.of_earlier_release)
+        relays = first_relays(self.own, previous)
+        return {node: relay for node, relay in relays.items() if node in self.cut_off}
+
+    def _reports_as_down(self, reporter: int, peer: int) -> bool:
+        """True if a node reports its link to ``peer`` as down, or cannot contradict that."""
+        return not self.takes_part(reporter) or peer in self._reports[reporter].down
 
     def behind_slow_links(self) -> set[int]:
         """Return the nodes that have a path, but none without a link that is reported as slow."""

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 # A neighbor counts as carrying traffic for this long after the last packet.
 BUSY_S: Final = 5.0
+# A neighbor that has returned fewer packets than it was sent is preferred for this long.
+UNBALANCED_S: Final = 20.0
 
 
 class RoutingKnowledge(LinkKnowledge):
@@ -27,12 +29,17 @@ class RoutingKnowledge(LinkKnowledge):
         self._settings = settings
         self._graph = graph
         self._links = links
-        # When each neighbor last received pod packets, in the order of their next extra probes.
+        # Until when each neighbor gets extra probes, in the order of their turns.
         self._busy: dict[int, float] = {}
+        self._unbalanced: dict[int, float] = {}
 
     def neighbor_is_busy(self, address: int, now: float) -> None:
         """Take note that a neighbor has been sent pod packets."""
-        self._busy[address] = now
+        self._busy[address] = now + BUSY_S
+
+    def neighbor_is_unbalanced(self, address: int, now: float) -> None:
+        """Take note that a neighbor has returned fewer pod packets than it was sent."""
+        self._unbalanced[address] = now + UNBALANCED_S
 
     def is_down(self, member: MemberRecord) -> bool:
         return member.ip in self._links.down and member.ip in self._graph.nodes
@@ -66,11 +73,15 @@ class RoutingKnowledge(LinkKnowledge):
         return not are_nodes or self._graph.are_linked(helper.ip, target.ip)
 
     def next_busy_neighbor(self, now: float) -> MemberRecord | None:
-        while self._busy:
-            address = next(iter(self._busy))
-            sent_at = self._busy.pop(address)
-            if self._is_neighbor(address) and now - sent_at < BUSY_S:
-                self._busy[address] = sent_at
+        return self._next_in_turn(self._unbalanced, now) or self._next_in_turn(self._busy, now)
+
+    def _next_in_turn(self, turns: dict[int, float], now: float) -> MemberRecord | None:
+        """Return the first neighbor that has not expired, and move it to the end."""
+        while turns:
+            address = next(iter(turns))
+            expires_at = turns.pop(address)
+            if self._is_neighbor(address) and now < expires_at:
+                turns[address] = expires_at
                 return self._graph.nodes[address]
         return None
 

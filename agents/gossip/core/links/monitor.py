@@ -84,6 +84,8 @@ class LinkMonitor:
         self._links: dict[int, Link] = {}
         # The silent neighbors that are known to be alive, or whose links are advertised.
         self._confirmed: set[int] = set()
+        # The neighbors that another node has failed to reach through this one.
+        self._missed_by_others: set[int] = set()
         self._sweep_waiting: list[int] = []
         self._sweep_open: set[int] = set()
         self._sweep_at = math.inf
@@ -102,6 +104,10 @@ class LinkMonitor:
     def is_sweeping(self) -> bool:
         """True while a sweep may still find more broken links."""
         return bool(self._sweep_waiting or self._sweep_open)
+
+    def awaited_by_sweep(self) -> set[int]:
+        """Return the neighbors that have been pinged by the current sweep and have not answered."""
+        return self._sweep_open
 
     def settled_at(self) -> float:
         """Return when the links that are recovering together can be expected to have done so."""
@@ -140,6 +146,7 @@ class LinkMonitor:
         report when its peer fails, because that costs no update.
         """
         advertised = self._graph.report(self._graph.own).down
+        self._confirmed |= self.down & self._missed_by_others
         confirmed = self.down & self._confirmed
         if confirmed - advertised or len(self.withheld()) > MAX_WITHHELD:
             self._confirmed |= self.down & self._graph.nodes.keys()
@@ -218,10 +225,20 @@ class LinkMonitor:
         self.check(address, now)
         self._confirmed.add(address)
 
+    def relaying_failed(self, address: int, now: float) -> None:
+        """Test a link that another node's pings have not passed, and advertise it if it is down.
+
+        Withholding it would make that node conclude that this one does not forward.
+        """
+        self.check(address, now)
+        self._missed_by_others.add(address)
+        self.has_news = self.has_news or address in self.down
+
     def has_failed(self, address: int, now: float) -> None:
         """Keep retesting a failed node, so that the end of a partition is noticed."""
         link = self._link(address)
         link.assume_down()
+        self._missed_by_others.discard(address)
         if address not in self._graph.report(self._graph.own).down:
             self._confirmed.discard(address)
         self._pinger.schedule(link)
@@ -234,6 +251,7 @@ class LinkMonitor:
             return
         self._pinger.remove(link)
         self._confirmed.discard(address)
+        self._missed_by_others.discard(address)
         self._sweep_answered(address)
         self._survey.forget(address, now)
         if link.state is not LinkState.UP or address in self.very_slow:
@@ -275,6 +293,7 @@ class LinkMonitor:
             self.has_news = self.has_news or self._may_be_first_clean(link)
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
+                self._missed_by_others.discard(address)
             self._listener.link_answered(address, now)
         elif link.overdue_at <= now and self._may_have_died(link):
             self._listener.link_overdue(address, now)

@@ -84,6 +84,15 @@ def last_hops(
     return found
 
 
+def first_relays(source: int, previous_nodes: Mapping[int, int]) -> dict[int, int]:
+    """Return the first relay to each node that has one, from the result of ``last_hops``."""
+    relays: dict[int, int] = {}
+    for node, previous in previous_nodes.items():
+        if previous != source:
+            relays[node] = relays.get(previous, previous)
+    return relays
+
+
 def _allows(report: Report, peer: int, quality: _Quality) -> bool:
     """True if a report rates the link to ``peer`` as at least of this quality."""
     if peer in report.down:

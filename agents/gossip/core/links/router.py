@@ -146,6 +146,7 @@ class Router:
         """See ``LinkListener``."""
         if address in self._graph.nodes:
             self._prober.heard_from(self._graph.nodes[address], now)
+            self._flooding.link_answered(address, now)
 
     def link_overdue(self, address: int, now: float) -> None:
         """See ``LinkListener``."""
@@ -245,18 +246,25 @@ class Router:
             return
         self._links.heard_from(sender, now)
         requester = self._graph.address_of(ping.requester)
-        if self._graph.is_peer(requester) and requester not in self._links.down:
-            if ping.family in self._traffic:
-                self._tunnels.neighbor_is_silent(requester, ping.family, now)
-            else:
-                # The requester has missed an ack from this node.
-                self._links.expect_down(requester, now)
+        if self._graph.is_peer(requester):
+            self._test_link_to_requester(requester, ping.family, now)
         if (
             ping.digest
             and self._graph.is_peer(sender)
             and self._digests.needs_repair(ping.digest, now)
         ):
             self._exchange_state(sender, self._graph.nodes[sender].port, now)
+
+    def _test_link_to_requester(self, requester: int, family: int, now: float) -> None:
+        """React to a ping that names a third node; only the test of a relay has an IP family."""
+        is_down = requester in self._links.down
+        if family in self._traffic:
+            self._links.relaying_failed(requester, now)
+            if not is_down:
+                self._tunnels.neighbor_is_silent(requester, family, now)
+        elif not is_down:
+            # The requester has missed an ack from this node.
+            self._links.expect_down(requester, now)
 
     def acked(self, seq: int, now: float) -> None:
         """Handle the ack of a ping that the router sent."""
@@ -274,7 +282,9 @@ class Router:
             for name, counts in counters.items()
             if self._graph.is_peer(address := self._graph.address_of(name))
         }
-        busy, silent = self._traffic[family].observe(by_address, now)
+        busy, unbalanced, silent = self._traffic[family].observe(by_address, now)
+        for address in unbalanced:
+            self.knowledge.neighbor_is_unbalanced(address, now)
         for address in busy:
             self.knowledge.neighbor_is_busy(address, now)
             self._tunnels.neighbor_is_busy(address, family, now)
@@ -405,7 +415,7 @@ class Router:
         self._tunnels.drop_meaningless_tests()
         if not graph.is_full_mesh:
             self._watch_at = min(self._watch_at, now + 2 * self._interval_s)
-        relays = graph.next_hops | self._single_relays.next_hops(now)
+        relays = graph.last_resort_hops | graph.next_hops | self._single_relays.next_hops(now)
         next_hops = {graph.nodes[node].name: graph.nodes[hop].name for node, hop in relays.items()}
         for name in sorted(next_hops.keys() | self.next_hops.keys()):
             if next_hops.get(name) != self.next_hops.get(name):

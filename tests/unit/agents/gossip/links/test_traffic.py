@@ -30,3 +30,20 @@ def test_a_slow_link_may_be_silent_for_its_round_trip() -> None:
     watch = TrafficWatch(round_trip_s=lambda neighbor: 0.6)
     silent = [bool(watch.observe({7: (1, 0)}, now=0.2 * step).silent) for step in range(5)]
     assert silent == [False, False, False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("counters", "unbalanced"),
+    [
+        pytest.param([(1, 1), (2, 2), (3, 3)], [], id="answered"),
+        pytest.param([(1, 0), (2, 1), (3, 2)], [], id="one packet is always under way"),
+        pytest.param([(5, 4), (10, 8), (15, 13), (20, 17)], [1, 3], id="some are lost"),
+        pytest.param([(1, 50), (6, 53)], [1], id="an earlier surplus does not hide loss"),
+    ],
+)
+def test_a_neighbor_is_unbalanced_if_it_returns_fewer_packets_than_it_gets(
+    counters: list[tuple[int, int]], unbalanced: list[int]
+) -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
+    seen = [watch.observe({7: pair}, now=0.2 * step) for step, pair in enumerate(counters)]
+    assert [step for step, each in enumerate(seen) if each.unbalanced == [7]] == unbalanced
