@@ -30,6 +30,8 @@ class Deadlines:
         # The time that a change gets, and the end of it.
         self.recovery_s = 0.0
         self._recovered_at = 0.0
+        # Until then the network may be recovering from a step that this one has interrupted.
+        self.earlier_changes_until = 0.0
         # Until then links may be measured, so paths need not be the best.
         self._measured_at = -math.inf
         # The step lasts at least until then, and for ``watch_s`` after the last wrong route.
@@ -42,6 +44,7 @@ class Deadlines:
         """Compute the deadlines of a step that was just applied to the graph."""
         graph, kinds, previous = self._graph, step.kinds, self._step
         self._step, self.began_at = step, now
+        self.earlier_changes_until = self._recovered_at
         # Packets that are under way still have the latency that this step ends.
         previous_recovery_s = self.recovery_s if Kind.LATENCY in kinds else 0.0
         self.recovery_s = max(limits.recovery_s(graph), previous_recovery_s)

@@ -91,7 +91,8 @@ class RouteChecks:
             if self._graph.uniform_loss and self._watched:
                 self._delivery = self._relative_delivery()
         if self._graph.uniform_loss:
-            self._deliveries.append(self._delivery)
+            if now >= self._deadlines.earlier_changes_until:
+                self._deliveries.append(self._delivery)
             return
         is_undelivered = any(each.undelivered_since is not None for each in self._defective)
         if is_undelivered or self._was_undelivered:
