@@ -118,6 +118,10 @@ class Graph:
             return False
         return not self.report(one).avoids(other) and not self.report(other).avoids(one)
 
+    def is_slow(self, one: int, other: int) -> bool:
+        """True if one of two live nodes reports their link as slow."""
+        return other in self.report(one).slow or one in self.report(other).slow
+
     def has_tunnel_address(self, address: int) -> bool:
         """True if a live node has a first subnet, and no other node claims it too."""
         claims = {node: NodeTags.parse(record.meta) for node, record in self.nodes.items()}

@@ -128,7 +128,7 @@ class Link:
         # The time for which the pinger has scheduled this link.
         self.scheduled_at = math.inf
         self._policy = policy
-        self._tolerance = tolerance
+        self.tolerance = tolerance
         self._pings: deque[SentPing] = deque(maxlen=MAX_PENDING)
         # When the newest ping that has been answered was sent.
         self._answered_until = -math.inf
@@ -212,7 +212,7 @@ class Link:
     def _silence_limit_s(self) -> float:
         """The silence that means down; loss explains a longer one."""
         retries = min(MAX_PENDING, 10 + 4 * self._longest_gap) if self._longest_gap else 0
-        return self._timeout_s * self._tolerance + retries * self._policy.retry_s
+        return self._timeout_s * self.tolerance + retries * self._policy.retry_s
 
     @property
     def _is_counting(self) -> bool:
@@ -295,17 +295,23 @@ class Link:
         if self._is_down_and_silent:
             if ping.at == self.silent_since:
                 self.round_trip.note_false_alarm(now - ping.at, now)
-            silence_s = ping.at - (self.silent_since or 0.0)
-            is_long = silence_s > LONG_SILENCE * self._policy.timeout_s
-            self._recovery_answers = (
-                RECOVERY_ANSWERS_AFTER_LONG_SILENCE if is_long else RECOVERY_ANSWERS
-            )
+            self._recovery_answers = self._answers_to_recover(ping, now)
             # The pings that were sent while the link was down say nothing about its loss.
             later = [each for each in self._pings if each.at > ping.at]
             self._pings = deque([ping, *later], maxlen=MAX_PENDING)
         unanswered = (each.at for each in self._pings if each.at > self._answered_until)
         self.silent_since = next(unanswered, None)
         self._count_results(now)
+
+    def _answers_to_recover(self, ping: SentPing, now: float) -> int:
+        """Return the answers in a row that a link needs whose silence ends with this ping."""
+        if ping.at == self.silent_since and now - ping.at > self._policy.timeout_s:
+            # Nothing was lost: the link is slow.
+            return 1
+        silence_s = ping.at - (self.silent_since or 0.0)
+        if silence_s > LONG_SILENCE * self._policy.timeout_s:
+            return RECOVERY_ANSWERS_AFTER_LONG_SILENCE
+        return RECOVERY_ANSWERS
 
     def _count_results(self, now: float) -> None:
         """Count the pings whose fate is known, in the order in which they were sent."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.gossip.core.links.link import Link, LinkState, Route
+from podwire.agents.gossip.core.links.link import MAX_ROUND_TRIP_S, Link, LinkState, Route
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -92,7 +92,14 @@ class TunnelMonitor:
         target = next((each for each in targets if each > last_target), min(targets, default=0))
         self._relay_tested[neighbor, family] = now, target
         if target:
-            self._start(Route(target, neighbor, family), RELAY_TOLERANCE, now)
+            route = Route(target, neighbor, family)
+            self._start(route, self._relay_tolerance(route), now)
+
+    def _relay_tolerance(self, route: Route) -> float:
+        """Return the timeouts to wait for a relay; a report does not say how slow a link is."""
+        if self._graph.is_slow(route.via, route.target):
+            return max(RELAY_TOLERANCE, MAX_ROUND_TRIP_S / self._policy.timeout_s)
+        return RELAY_TOLERANCE
 
     def drop_meaningless_tests(self) -> None:
         """End the tests whose failure a broken link or a dead node would explain."""
@@ -117,10 +124,13 @@ class TunnelMonitor:
             and not graph.is_suspected(route.target)
         )
 
-    def _is_conclusive(self, route: Route) -> bool:
+    def _is_conclusive(self, test: Link) -> bool:
         """True if nothing but the tunnel or the relay explains the failure of a test."""
+        route = test.route
         return (
             self._is_meaningful(route)
+            # The relay's next link may have turned out to be slow since the test began.
+            and (route.via == route.target or test.tolerance >= self._relay_tolerance(route))
             and self._links.is_healthy(route.via)
             and self._graph.has_tunnel_address(self._graph.own)
             and self._graph.has_tunnel_address(route.target)
@@ -152,7 +162,7 @@ class TunnelMonitor:
                 self._links.check(route.via, now)
                 self._check_second_link(route)
         elif route not in self._failed:
-            if not self._is_conclusive(route):
+            if not self._is_conclusive(test):
                 self._end(route)
                 return
             self._failed.add(route)

@@ -265,3 +265,23 @@ def test_updates_wait_for_the_sweep_instead_of_being_sent_into_broken_links() ->
     assert len(member(network, 5).next_hops) == 14
     broken_links = 15 * 14
     assert len(lost) < broken_links
+
+
+def test_a_link_that_was_only_slow_is_up_again_with_its_first_ack() -> None:
+    network = started(4, (1, 2))
+    network.graph.latency_s.update({(1, 2): 2.0, (2, 1): 2.0})
+    run(network, 3)
+    assert member(network, 1).link_problems == {"node-2": LinkProblem.DOWN}
+    run(network, 3)
+    assert member(network, 1).link_problems == {}
+
+
+def test_a_relay_is_not_blamed_for_a_slow_link_behind_it() -> None:
+    network = started(3, (1, 2))
+    cut(network, [(1, 2)])
+    network.graph.latency_s.update({(0, 2): 2.0, (2, 0): 2.0})
+    run(network, 20)
+    assert member(network, 1).link_problems == {"node-2": LinkProblem.DOWN}
+    updates = network.link_updates
+    run(network, 30)
+    assert network.link_updates == updates
