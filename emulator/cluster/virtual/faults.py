@@ -55,6 +55,9 @@ class HostFaults:
         for component in stopped:
             component.start()
         self._changed()
+        # With processes, the host's kernel notifies the peers at this moment, too.
+        for each in ended:
+            self._fabric.resume(self._components[each.machine].host)
         if self._hinders(names):
             return None
         ready = asyncio.ensure_future(self._until_ready(stopped))

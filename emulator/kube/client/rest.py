@@ -23,11 +23,12 @@ from podwire.emulator.kube.client.responses import (
     watch_event,
 )
 from podwire.emulator.net.aio.host_network import HostNetwork
+from podwire.emulator.net.aio.keepalive import CLIENT_GO
 from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 
     from podwire.emulator.base.notices import ServerNotices
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -62,9 +63,12 @@ MAX_RETRY_AFTER_S = 10.0
 MAX_WATCH_LINE_BYTES = 8 * 1024 * 1024
 # Idle connections are closed before the server does it after 75 s.
 KEEPALIVE_S = 60.0
-# If a watch gets no data for this long after its timeoutSeconds, the server is unreachable.
+# If a watch gets no data for this long after its timeoutSeconds, the server is stuck.  TCP
+# keepalive detects a dead connection much earlier.
 WATCH_SLACK_S = 15.0
 
+# OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
+_DATE_ERRORS: Final = {9: "is not valid yet", 10: "has expired"}
 _RETRY = BackoffPolicy(0.02, 1.0, jitter=Jitter(least=1.0, spread=1.0))
 
 
@@ -104,11 +108,13 @@ class RestClient:
         max_inflight: int = MAX_INFLIGHT,
         notices: ServerNotices | None = None,
         network: ServerNetwork | AsyncioNetwork | None = None,
+        read_token: Callable[[], str] | None = None,
     ) -> None:
         """``rng`` is for jitter; ``network`` is used in place of the host's, or any ``connector``.
 
         ``max_inflight`` limits concurrent requests, and so the open connections. ``notices``
-        reports when the server stops answering and when it answers again.
+        reports when the server stops answering and when it answers again.  ``read_token``
+        returns the current token for each request, if the one of ``config`` gets renewed.
         """
         self.config = config
         self.rng = rng if rng is not None else real_rng()
@@ -118,6 +124,7 @@ class RestClient:
         self._session: aiohttp.ClientSession | None = None
         self._inflight = asyncio.Semaphore(max_inflight)
         self._notices = notices
+        self._read_token = read_token
 
     async def __aenter__(self) -> RestClient:
         return self
@@ -329,7 +336,9 @@ class RestClient:
         url = URL(self.config.server + path).extend_query(params)
         # A failed handshake would not keep the server's explanation.
         check_url_size(url.raw_path_qs)
-        return await self._open().ws_connect(url, protocols=protocols, max_msg_size=0)
+        return await self._open().ws_connect(
+            url, protocols=protocols, max_msg_size=0, headers=self._with_token(None)
+        )
 
     # The wire
 
@@ -410,7 +419,7 @@ class RestClient:
                 self.config.server + path,
                 params=params,
                 data=data,
-                headers=headers,
+                headers=self._with_token(headers),
                 timeout=timeout,
                 server_hostname=self.config.tls_server_name or None,
             )
@@ -433,12 +442,21 @@ class RestClient:
             headers["Authorization"] = f"Bearer {self.config.token}"
         return headers
 
+    def _with_token(self, headers: Mapping[str, str] | None) -> Mapping[str, str] | None:
+        if self._read_token is None or not (token := self._read_token()):
+            return headers
+        return {"Authorization": f"Bearer {token}", **(headers or {})}
+
     def _open(self) -> aiohttp.ClientSession:
         if self._session is None:
             context = self.config.ssl_context()
             # Watches keep their connections; max_inflight bounds the others.
             connector = self._connector or StackConnector(
-                self._network or HostNetwork(), ssl=context, limit=0, keepalive_timeout=KEEPALIVE_S
+                self._network or HostNetwork(),
+                ssl=context,
+                probing=CLIENT_GO,
+                limit=0,
+                keepalive_timeout=KEEPALIVE_S,
             )
             self._session = aiohttp.ClientSession(
                 connector=connector,
@@ -476,6 +494,11 @@ class RestClient:
     ) -> ApiUnreachableError:
         if isinstance(error, aiohttp.ClientPayloadError):
             what = "the connection closed in the middle of the response"
+        elif (dates := _certificate_dates(error)) is not None:
+            what = (
+                f"its certificate {dates}. Check the host's clock; if it is right, renew the "
+                "certificates with 'podwire stop' and 'podwire start'"
+            )
         else:
             what = str(error) or type(error).__name__
         return ApiUnreachableError(
@@ -484,6 +507,11 @@ class RestClient:
             logged=self._notices is not None,
             errno=error.errno if isinstance(error, OSError) else None,
         )
+
+
+def _certificate_dates(error: BaseException) -> str | None:
+    """Return what is wrong with the dates of the server's certificate, if they caused the error."""
+    return _DATE_ERRORS.get(getattr(error.__cause__, "verify_code", 0))
 
 
 def _selectors(label_selector: str, field_selector: str) -> dict[str, str]:

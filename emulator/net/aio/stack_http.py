@@ -25,6 +25,7 @@ from podwire.emulator.base import linux
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.aio.keepalive import enable_keepalive
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.net.aio.keepalive import Probing
 
     Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
     ErrorPage = Callable[[web.BaseRequest, int], web.StreamResponse]
@@ -76,15 +78,17 @@ class StackConnector(BaseConnector):
         network: Dialer,
         *,
         ssl: ssl.SSLContext | None = None,
+        probing: Probing | None = None,
         **options: Any,
     ) -> None:
         """``options`` are those of aiohttp's BaseConnector (limit, force_close …).
 
-        ``ssl`` is the context for requests that have none.
+        ``ssl`` is the context for requests that have none.  ``probing`` enables TCP keepalive.
         """
         super().__init__(loop=network.loop, **options)
         self._network = network
         self._ssl = ssl
+        self._probing = probing
         self._tls_sockets: WeakKeyDictionary[ResponseHandler, TransportSocket] = WeakKeyDictionary()
 
     def _close(self, **options: Any) -> Any:
@@ -130,6 +134,8 @@ class StackConnector(BaseConnector):
             if not linux.errno_of(error) and isinstance(error, TimeoutError):
                 raise
             raise ClientConnectorError(req.connection_key, error) from error
+        if self._probing is not None:
+            enable_keepalive(transport, self._probing)
         if req.is_ssl() and isinstance(own := transport.get_extra_info("socket"), TransportSocket):
             self._tls_sockets[protocol] = own
         return protocol

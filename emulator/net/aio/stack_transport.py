@@ -25,6 +25,7 @@ from podwire.emulator.net.addr import (
     needs_scope,
     parse_address,
 )
+from podwire.emulator.net.aio import keepalive
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED
@@ -186,6 +187,8 @@ class StackTransport(asyncio.Transport):
                 self._pumps.sockets.device_index(connection.device) if connection.device else 0
             )
             return address_of(end, connection.version, scope_id)
+        if name == keepalive.EXTRA_INFO:
+            return self.keep_alive
         return super().get_extra_info(name, default)
 
     def start(self) -> None:

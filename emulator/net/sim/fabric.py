@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import Impairment, LinkFault, impairments, machine, machines
 from podwire.emulator.net.sim.datagram import SimDatagramTransport
 from podwire.emulator.net.sim.host import SimHost, current_host
@@ -85,6 +86,8 @@ class Fabric:
         self._servers: dict[tuple[str, int], SimServer] = {}
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
         self._streams: dict[SimStreamTransport, None] = {}
+        # The connection attempts that wait to send another SYN, with their two hosts.
+        self._connecting: dict[asyncio.Event, tuple[SimHost, SimHost]] = {}
         self._next_port: dict[str, int] = {}
         # The TCP address that represents each path of a unix socket.
         self.unix_sockets: dict[str, tuple[str, int]] = {}
@@ -138,6 +141,7 @@ class Fabric:
             self._partitions.append(LinkFault(machines(*near), machines(*far)))
         for one, other in itertools.product(near, far):
             self.trace.record("partition", one, other)
+        self._check_peers()
 
     def heal(self) -> None:
         """End all partitions; streams send the bytes they held."""
@@ -150,6 +154,22 @@ class Fabric:
         self._faults = faults
         for stream in list(self._streams):
             stream.kick()
+        self._check_peers()
+
+    def _check_peers(self) -> None:
+        for stream in self._streams:
+            stream.check_peer()
+
+    def resume(self, host: SimHost) -> None:
+        """Let the peers of a machine notice immediately that its fault has ended.
+
+        Connections that it has lost are reset, and waiting SYNs are sent again.
+        """
+        for stream in list(self._streams):
+            stream.reset_if_orphaned(host)
+        for retry, ends in self._connecting.items():
+            if host in ends:
+                retry.set()
 
     def _impairments(self, source: SimHost, destination: SimHost) -> tuple[Impairment, ...]:
         if source is destination or not (self._partitions or self._faults):
@@ -180,6 +200,7 @@ class Fabric:
         self._unbind(host)
         for stream in self._streams_of(host):
             stream.vanish()
+        self._check_peers()
 
     def reset(self, host: SimHost) -> None:
         """Reset all connections of a machine, as its kernel does for programs that were killed."""
@@ -251,8 +272,16 @@ class Fabric:
                 await asyncio.sleep(latency_s)
                 if self.is_reachable(here, there):
                     return await self._handshake(factory, here, there, local, address, port)
-            await asyncio.sleep(wait_s)
+            await self._until_next_syn(here, there, wait_s)
         raise linux.error(linux.ETIMEDOUT, f"Connect call failed ('{address}', {port})")
+
+    async def _until_next_syn(self, here: SimHost, there: SimHost, wait_s: float) -> None:
+        retry = asyncio.Event()
+        self._connecting[retry] = (here, there)
+        try:
+            await wait_for_event(retry, wait_s)
+        finally:
+            del self._connecting[retry]
 
     async def _handshake(
         self,

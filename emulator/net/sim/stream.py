@@ -3,6 +3,8 @@
 A pipe holds its bytes while its link is down, as TCP does by retransmitting, and gives up after
 Linux's tcp_retries2.  Bytes for an endpoint that no longer exists (closed, or its host was
 restarted) cause a reset.
+
+Keepalive probes are simulated only while they could fail, so a healthy connection has no timer.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
+from podwire.emulator.net.aio import keepalive
 
 if TYPE_CHECKING:
     from podwire.emulator.net.sim.fabric import Fabric
@@ -59,6 +62,8 @@ class SimStreamTransport(asyncio.Transport):
         self._fin_sent = False
         self._closed = False
         self._vanished = False
+        self._probing: keepalive.Probing | None = None
+        self._probe_timer: asyncio.TimerHandle | None = None
 
     def join(self, peer: SimStreamTransport) -> None:
         """Connect two ends."""
@@ -77,6 +82,16 @@ class SimStreamTransport(asyncio.Transport):
         self._peer._outgoing_bytes += len(data)
 
     # What the protocol calls
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name == keepalive.EXTRA_INFO:
+            return self.keep_alive
+        return super().get_extra_info(name, default)
+
+    def keep_alive(self, idle_s: int, interval_s: int, probes: int) -> None:
+        """End the connection when the peer is gone, although nothing is sent (SO_KEEPALIVE)."""
+        self._probing = keepalive.Probing(idle_s, interval_s, probes)
+        self.check_peer()
 
     def set_protocol(self, protocol: Any) -> None:
         self._protocol = protocol
@@ -239,7 +254,42 @@ class SimStreamTransport(asyncio.Transport):
         else:
             protocol.data_received(payload)
 
+    # Keepalive
+
+    def check_peer(self) -> None:
+        """Schedule the first probe if the peer has gone or become unreachable."""
+        if self._probing is None or self._probe_timer is not None or self._closed:
+            return
+        if self._peer._vanished or not self._has_round_trip():
+            self._schedule_probe(self._probing.idle_s, 0)
+
+    def _has_round_trip(self) -> bool:
+        here, there = self.host, self._peer.host
+        return self._fabric.is_reachable(here, there) and self._fabric.is_reachable(there, here)
+
+    def _schedule_probe(self, delay_s: float, unanswered: int) -> None:
+        self._probe_timer = self._fabric.loop.call_later(
+            delay_s, self._probe, unanswered, context=self._context.copy()
+        )
+
+    def _probe(self, unanswered: int) -> None:
+        assert self._probing is not None
+        self._probe_timer = None
+        if unanswered == self._probing.probes:
+            self._outgoing.clear()
+            self._lose(linux.error(linux.ETIMEDOUT))
+        elif not self._has_round_trip():
+            self._schedule_probe(self._probing.interval_s, unanswered + 1)
+        elif self._peer._closed and not self._peer._outgoing:
+            self._outgoing.clear()
+            self._lose(linux.error(linux.ECONNRESET))
+
     # Ends
+
+    def reset_if_orphaned(self, restarted: SimHost) -> None:
+        """Receive a reset if the other end was lost when this host was powered off."""
+        if self._peer.host is restarted and self._peer._vanished:
+            self._peer._reset_peer()
 
     def vanish(self) -> None:
         """The host was powered off: this end sends nothing more, its protocol gets an error."""
@@ -267,6 +317,8 @@ class SimStreamTransport(asyncio.Transport):
 
     def _end(self, error: OSError | None) -> None:
         self._closed = True
+        if self._probe_timer is not None:
+            self._probe_timer.cancel()
         self._fabric.forget_stream(self)
         if self._protocol is not None:
             self._fabric.loop.call_soon(
