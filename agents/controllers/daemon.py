@@ -9,7 +9,8 @@ from podwire.agents.controllers.shared.context import ControllerContext
 from podwire.agents.controllers.shared.kinds import Kinds
 from podwire.agents.controllers.table import load
 from podwire.emulator.base.backoff import Backoff
-from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.base.clock_jumps import clock_jumps
+from podwire.emulator.base.notices import API_SERVER, format_time
 from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
@@ -66,6 +67,12 @@ async def run_controllers(config: ControllersConfig, env: RoleEnv) -> None:
             for queue in (kinds.controller, *queues):
                 group.create_task(queue.run(), name=f"controllers.{queue.name}")
             env.ready("controllers")
+            # Many delays were computed from timestamps, such as the next start of a CronJob.
+            async for jump_s in clock_jumps(env.clock):
+                direction = "forward" if jump_s > 0 else "back"
+                env.log_event("clock jumped", f"{format_time(abs(jump_s))} {direction}")
+                for queue in queues:
+                    queue.queue.end_delays()
 
 
 async def _served(client: RestClient, env: RoleEnv) -> list[Resource]:

@@ -24,6 +24,7 @@ from podwire.agents.kubelet.own_node import READY_POLL_S, OwnNode
 from podwire.agents.kubelet.pod_content import PodContent
 from podwire.agents.kubelet.sandbox import complaint_of
 from podwire.agents.kubelet.worker import PodWorker
+from podwire.emulator.base.clock_jumps import clock_jumps
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import until_tick
@@ -200,6 +201,7 @@ class Kubelet:
                 await self.node.start(group)
                 group.create_task(self._collect_sandboxes(), name="kubelet.sandboxes")
                 group.create_task(self._refresh_volumes(), name="kubelet.volumes")
+                group.create_task(self._follow_clock(), name="kubelet.clock")
                 await self._services.synced.wait()
                 await wait_for_event(self.node.reported_ready, FIRST_READY_S)
                 self._role.ready(f"kubelet {self.config.node_name} on port {self.server.port}")
@@ -269,14 +271,27 @@ class Kubelet:
             self._changed.put_nowait(key)
 
     async def _refresh_volumes(self) -> None:
-        """Bring changed ConfigMaps and Secrets into the files of running pods."""
+        """Bring changed ConfigMaps, Secrets and tokens into the files of running pods."""
         while True:
             await until_tick(VOLUMES_PERIOD_S)
-            await self._role.gate.until_open()
-            try:
-                await self._runtime.content.refresh([each.pod for each in self.workers.values()])
-            except (ApiError, ApiUnreachableError, PodwireError) as error:
-                self._role.log.info("cannot update volumes: %s", error)
+            await self._update_volumes()
+
+    async def _update_volumes(self) -> None:
+        await self._role.gate.until_open()
+        pods = [each.pod for each in self.workers.values()]
+        try:
+            for failure in await self.content.renew_tokens(pods):
+                self._role.log.info("cannot renew a token of pod %s", failure)
+            await self.content.refresh(pods)
+        except (ApiError, ApiUnreachableError, PodwireError) as error:
+            self._role.log.info("cannot update volumes: %s", error)
+
+    async def _follow_clock(self) -> None:
+        """Renew tokens and check deadlines when the wall clock has jumped."""
+        async for _ in clock_jumps(self._role.clock):
+            await self._update_volumes()
+            for worker in self.workers.values():
+                worker.follow_clock_jump()
 
     def _sync_failed(self, key: str, obj: Mapping[str, Any], error: Exception) -> None:
         self._role.log.error("pod %s cannot be synced", key, exc_info=error)

@@ -64,7 +64,7 @@ async def pull_image(
     if present is not None and spec.pull_policy != "Always":
         record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
         return present
-    began = now()
+    began = node.role.clock.monotonic()
     try:
         Reference.parse(spec.image)
         record_event("Normal", "Pulling", events.pulling.format(image=spec.image), spec)
@@ -92,7 +92,7 @@ async def pull_image(
     if pulled is None:
         return None
     node.images[name] = pulled
-    took, size = now() - began, pulled.image.size_bytes
+    took, size = node.role.clock.monotonic() - began, pulled.image.size_bytes
     record_event("Normal", "Pulled", texts.pulled(events.pulled, spec.image, took, size), spec)
     return pulled
 

@@ -18,17 +18,17 @@ from podwire.agents.kubelet.core.environment import (
 )
 from podwire.agents.kubelet.core.real_pods import host_directory
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
+from podwire.agents.kubelet.core.tokens import Token, needs_renewal, token_specs
 from podwire.agents.kubelet.core.volumes import (
     VolumeError,
     build_volumes,
     claim_names,
     env_sources,
-    token_audiences,
     volume_sources,
 )
 from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.kube.client.meta import parse_time, pod_ips
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     PERSISTENTVOLUMECLAIMS,
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
+    from podwire.agents.kubelet.core.tokens import TokenSpec
     from podwire.agents.kubelet.core.volumes import VolumeFiles
     from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.base.clock import Clock
@@ -66,9 +67,6 @@ _DIRECTORIES = (
 )
 # They are mounted for every container, also where its root is read-only.
 _WRITABLE = ("/dev", "/etc/hosts")
-# With exactly this number, the API server recognizes a kubelet's request and issues a token for a
-# year.  That is needed because tokens of running pods are not renewed here.
-TOKEN_SECONDS = 3607
 ROOT_CA = "kube-root-ca.crt"
 # Namespaces whose ROOT_CA is known, 2 KiB each; then they are read again.
 MAX_ROOT_CAS: Final = 64
@@ -93,7 +91,7 @@ class PodContent:
         self._services = services
         self._clock = clock
         self._objects: dict[str, dict[tuple[str, str], Object | None]] = {}
-        self._tokens: dict[str, dict[str, str]] = {}
+        self._tokens: dict[str, dict[TokenSpec, Token]] = {}
         # Labels and annotations, as the volumes have them.
         self._shown: dict[str, tuple[Object, Object]] = {}
         self._volumes: dict[str, dict[str, MemoryFiles]] = {}
@@ -115,8 +113,7 @@ class PodContent:
             if claim is not None and (volume := claim["spec"].get("volumeName")):
                 found["persistentvolume", volume] = await self._get("persistentvolume", "", volume)
         tokens = {
-            audience: await self._token(pod, volume, audience)
-            for audience, volume in token_audiences(pod).items()
+            spec: await self._token(pod, volume, spec) for spec, volume in token_specs(pod).items()
         }
         self._objects[pod.uid], self._tokens[pod.uid] = found, tokens
         self._shown[pod.uid] = _texts(pod)
@@ -158,6 +155,22 @@ class PodContent:
             found += [data[key] for key in (".dockerconfigjson", ".dockercfg") if key in data]
         return found, missing
 
+    async def renew_tokens(self, pods: Iterable[PodSpec]) -> list[str]:
+        """Replace the tokens that are due; return the rejections, whose pods keep the old ones."""
+        failures = []
+        for pod in pods:
+            tokens = self._tokens.get(pod.uid, {})
+            for spec, token in list(tokens.items()):
+                if not needs_renewal(spec, token, self._clock.time()):
+                    continue
+                try:
+                    tokens[spec] = await self._token(pod, token_specs(pod)[spec], spec)
+                except (ApiError, VolumeError) as error:
+                    failures.append(f"{pod.full_name}: {error}")
+                else:
+                    self._rewrite(pod)
+        return failures
+
     async def refresh(self, pods: Iterable[PodSpec]) -> None:
         """Read the ConfigMaps and Secrets of volumes again, and change the files of running pods.
 
@@ -194,6 +207,8 @@ class PodContent:
         return True
 
     def _rewrite(self, pod: PodSpec) -> None:
+        if pod.uid not in self._volumes:
+            return  # no container has started yet, or the pod has finished during a request
         now = self._clock.time()
         for name, volume in self._build(pod, pod_ips(pod.obj)).items():
             if volume.read_only:
@@ -332,7 +347,7 @@ class PodContent:
             pod,
             self._config,
             lambda kind, name: objects.get((kind, name)),
-            lambda audience: tokens.get(audience, ""),
+            lambda spec: tokens[spec].text if spec in tokens else "",
             ips,
         )
 
@@ -352,15 +367,15 @@ class PodContent:
             self._root_cas[namespace] = found
         return found
 
-    async def _token(self, pod: PodSpec, volume: str, audience: str) -> str:
+    async def _token(self, pod: PodSpec, volume: str, spec: TokenSpec) -> Token:
         """A token of the pod's service account; VolumeError if the account does not exist."""
         body: Object = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
             "metadata": {"namespace": pod.namespace, "name": pod.service_account},
             "spec": {
-                "audiences": [audience] if audience else [],
-                "expirationSeconds": TOKEN_SECONDS,
+                "audiences": [spec.audience] if spec.audience else [],
+                "expirationSeconds": spec.seconds,
                 "boundObjectRef": {
                     "kind": "Pod",
                     "apiVersion": "v1",
@@ -375,7 +390,9 @@ class PodContent:
             if error.is_not_found:
                 raise VolumeError(volume, f"failed to fetch token: {error}") from None
             raise
-        return str((answer.get("status") or {}).get("token", ""))
+        status = answer.get("status") or {}
+        issued_at = parse_time(status.get("expirationTimestamp")) - spec.seconds
+        return Token(str(status.get("token", "")), issued_at)
 
 
 def _texts(pod: PodSpec) -> tuple[Object, Object]:

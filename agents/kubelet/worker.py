@@ -173,6 +173,11 @@ class PodWorker:
         state.next_try_at = state.backoff_s = 0.0
         self._wake.set()
 
+    def follow_clock_jump(self) -> None:
+        """Check the pod's deadline again, and end its backoffs, which are wall-clock times."""
+        self.record.end_waits()
+        self._wake.set()
+
     def _resync(self) -> None:
         self._wake.set()
         self._stopper.resync()

@@ -15,22 +15,20 @@ thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_tim
 
 
 class Clock:
-    """Monotonic seconds and the wall clock derived from them.
+    """Monotonic seconds for durations, and the wall clock for timestamps.
 
-    Wall time is an epoch taken once plus the monotonic clock, so both move together: under a
-    virtual loop a day passes in milliseconds for both.
+    The host's wall clock jumps when the host wakes up or its time is set; see ``clock_jumps.py``.
+    In virtual time, the wall clock is an epoch plus the monotonic clock.
     """
 
-    __slots__ = ("_epoch", "monotonic")
+    __slots__ = ("can_jump", "monotonic", "time")
 
-    def __init__(self, monotonic: Callable[[], float], epoch: float) -> None:
-        """``epoch`` is the Unix time, in seconds, at which ``monotonic()`` is 0."""
+    def __init__(self, monotonic: Callable[[], float], wall: float | Callable[[], float]) -> None:
+        """``wall`` returns the Unix time, or is the Unix time at which ``monotonic()`` is 0."""
         self.monotonic = monotonic
-        self._epoch = epoch
-
-    def time(self) -> float:
-        """Seconds since 1970-01-01 UTC."""
-        return self._epoch + self.monotonic()
+        self.can_jump = callable(wall)
+        # Returns the seconds since 1970-01-01 UTC.
+        self.time: Callable[[], float] = wall if callable(wall) else lambda: wall + monotonic()
 
     def rfc3339(self) -> str:
         """Now as Kubernetes writes it in ``metadata.creationTimestamp``: whole seconds, ``Z``."""
@@ -43,8 +41,8 @@ class Clock:
 
 
 def real_clock() -> Clock:
-    """A clock over CLOCK_MONOTONIC, which the stock event loop also uses for its timers."""
-    return Clock(time.monotonic, time.time() - time.monotonic())
+    """Return the host's clocks; the stock event loop's timers use the same monotonic one."""
+    return Clock(time.monotonic, time.time)
 
 
 def uptime_s() -> float:
@@ -53,5 +51,5 @@ def uptime_s() -> float:
 
 
 def loop_clock(loop: asyncio.AbstractEventLoop, epoch: float) -> Clock:
-    """A clock over a loop's own time, for virtual worlds; ``epoch`` as in ``Clock``."""
+    """A clock over a loop's own time, for virtual worlds; ``epoch`` is the Unix time at 0."""
     return Clock(loop.time, epoch)

@@ -327,6 +327,8 @@ class Member:
                 group.create_task(self._expire_leases(), name="etcd.leases")
                 group.create_task(self._send_progress(), name="etcd.progress")
                 group.create_task(self._take_snapshots(), name="etcd.snapshots")
+                if self.v2 is not None:
+                    group.create_task(self.v2.follow_clock(), name="etcd.v2.clock")
                 if self.config.compaction_retention:
                     group.create_task(self._compact(), name="etcd.compaction")
                 if self.config.clears_space_alarm:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.clock_jumps import clock_jumps
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.lease import EXPIRY_INTERVAL_S
 from podwire.etcd.core.v2.request import Read, Wait, parse
@@ -83,6 +84,11 @@ class V2Keys:
             self._timer.cancel()
         self._due = due
         self._timer = loop.call_at(due, self._expire)
+
+    async def follow_clock(self) -> None:
+        """Set the timer again after each jump of the wall clock."""
+        async for _ in clock_jumps(self.member.env.clock):
+            self.schedule_expiry()
 
     def _expire(self) -> None:
         self._timer = None

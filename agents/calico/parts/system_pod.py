@@ -108,7 +108,8 @@ def probe_commands(
             reason = f"unable to connect to BIRDv{version} socket"
             return f"BIRD is not ready: Error querying BIRD: {reason}"
         down = [peer for peer, state in sessions.items() if state is not State.ESTABLISHED]
-        if down and (len(down) == len(sessions) or now - unit(BIRD).since < THRESHOLD_S):
+        is_starting = 0 <= now - unit(BIRD).since < THRESHOLD_S
+        if down and (len(down) == len(sessions) or is_starting):
             return f"BIRD is not ready: BGP not established with {','.join(down)}"
         return ""
 

@@ -78,7 +78,7 @@ class OwnedPods:
 
     def settled(self, owner: Object) -> bool:
         """Whether the informer has reported all changes to the pods; call it before ``claim``."""
-        return self._expectations.satisfied(key_of(owner), self._context.now())
+        return self._expectations.satisfied(key_of(owner), self._context.clock.monotonic())
 
     async def claim(self, owner: Object, selector: Selector) -> list[Object]:
         """The owner's pods, after adopting and releasing."""
@@ -96,7 +96,7 @@ class OwnedPods:
 
         Raises the first ApiError after its batch; there is an event FailedCreate, too.
         """
-        key, now = key_of(owner), self._context.now()
+        key, now = key_of(owner), self._context.clock.monotonic()
         self._expectations.expect_creations(key, len(pods), now)
         done, size = 0, 1
         while done < len(pods):
@@ -126,7 +126,7 @@ class OwnedPods:
 
     async def delete(self, owner: Object, pods: Sequence[Object]) -> None:
         """Delete pods concurrently; raises the first ApiError after all were tried."""
-        key, now = key_of(owner), self._context.now()
+        key, now = key_of(owner), self._context.clock.monotonic()
         for pod in pods:
             self._expectations.expect_deletion(key, uid_of(pod), now)
         results = await asyncio.gather(

@@ -184,6 +184,12 @@ class PodRecord:
             if each.reason in _SYNC_ERRORS:
                 each.next_try_at = 0.0
 
+    def end_waits(self) -> None:
+        """Retry everything immediately; the backoffs after further failures keep growing."""
+        self.sync_try_at = self.mount_try_at = 0.0
+        for each in self.containers.values():
+            each.next_try_at = 0.0
+
     def mount_failed(self, now: float) -> None:
         """A volume could not be set up; the backoff grows each time."""
         self.mount_backoff_s = MOUNT_BACKOFF.after(self.mount_backoff_s)

@@ -49,6 +49,8 @@ class Rates:
         totals = {}
         for program in programs:
             known = self._totals.get(program.key, ())
+            if known and known[-1].at > now:
+                known = ()  # the clock was set back
             if not known or now - known[-1].at >= SHORTEST_S:
                 known = (*known, Total(now, program.cpu_s))[-KEPT:]
             totals[program.key] = known

@@ -10,6 +10,7 @@ from podwire.agents.kubelet.core.environment import (
     field_value,
     resource_value,
 )
+from podwire.agents.kubelet.core.tokens import token_spec
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
 
@@ -19,10 +20,11 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.environment import Lookup
     from podwire.agents.kubelet.core.spec import PodSpec
+    from podwire.agents.kubelet.core.tokens import TokenSpec
     from podwire.emulator.kube.client.podclaims import PodClaim
 
-    # audience → a service account token of the pod.
-    TokenSource = Callable[[str], str]
+    # Returns a service account token of the pod.
+    TokenSource = Callable[[TokenSpec], str]
 
 
 # Volumes whose files come from the API server.
@@ -96,16 +98,6 @@ def env_sources(pod: PodSpec) -> tuple[tuple[str, str], ...]:
                 if source.get(field):
                     found[kind, source[field]["name"]] = None
     return tuple(found)
-
-
-def token_audiences(pod: PodSpec) -> dict[str, str]:
-    """The audiences of projected service account tokens, each with one of its volumes."""
-    found: dict[str, str] = {}
-    for volume in pod.volumes:
-        for source in (volume.get("projected") or {}).get("sources") or ():
-            if "serviceAccountToken" in source:
-                found.setdefault(source["serviceAccountToken"].get("audience", ""), volume["name"])
-    return found
 
 
 def build_volumes(
@@ -214,7 +206,7 @@ def _source(
 ) -> dict[str, bytes]:
     if "serviceAccountToken" in source:
         section = source["serviceAccountToken"]
-        return {section.get("path", "token"): token(section.get("audience", "")).encode()}
+        return {section.get("path", "token"): token(token_spec(section)).encode()}
     if "downwardAPI" in source:
         return {
             item["path"]: _downward(item, pod, config, pod_ips).encode()

@@ -81,7 +81,6 @@ class Observer:
             )
             yield {"data": header, "packets": 0, "dropped": 0, "listening": interface}
             sent = 0
-            epoch = self._env.clock.time() - self._env.clock.monotonic()
             while count == 0 or sent < count:
                 await arrived.wait()
                 arrived.clear()
@@ -89,6 +88,7 @@ class Observer:
                 frames.clear()
                 buffered = 0
                 sent += len(batch)
+                epoch = self._env.clock.time() - self._env.clock.monotonic()
                 data = b"".join(
                     pcapng.packet(0, epoch + at, frame, outbound=outbound)
                     for at, frame, outbound in batch

@@ -43,6 +43,9 @@ if TYPE_CHECKING:
 
 # A certificate that expires sooner than this is renewed at the cluster's start.
 RENEW_BEFORE: Final = datetime.timedelta(days=365)
+# The cluster's certificates are valid so long before their creation: the host's clock may be set
+# back, for example after it had the wrong time zone.
+VALID_BEFORE: Final = datetime.timedelta(days=30)
 
 
 class Authority:
@@ -102,7 +105,8 @@ class Authority:
         return same
 
     def _make_ca(self, name: x509.Name) -> x509.Certificate:
-        builder = new_certificate(name, name, self._key.public_key(), self._now, self._rng)
+        since = self._now - VALID_BEFORE
+        builder = new_certificate(name, name, self._key.public_key(), self._now, self._rng, since)
         return self._sign(
             builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(sign_certs=True), critical=True)

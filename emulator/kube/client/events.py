@@ -44,6 +44,8 @@ class _Pending(NamedTuple):
     key: EventKey
     reference: Object
     at_s: float
+    # For the rate limits, which a jump of the wall clock must not affect.
+    monotonic_s: float
 
 
 class _Sent(NamedTuple):
@@ -131,7 +133,8 @@ class EventRecorder:
         )
         while self._pending.full():
             self._pending.get_nowait()
-        self._pending.put_nowait(_Pending(key, reference, self._clock.time()))
+        clock = self._clock
+        self._pending.put_nowait(_Pending(key, reference, clock.time(), clock.monotonic()))
 
     async def run(self) -> None:
         """Send recorded events; returns only when cancelled."""
@@ -194,12 +197,12 @@ class EventRecorder:
         """What to write for an event; None for nothing, as there are too many."""
         key, message, at_s = pending.key, pending.key.message, pending.at_s
         if not self._action:
-            key, message = self._correlator.aggregate(key, at_s)
+            key, message = self._correlator.aggregate(key, pending.monotonic_s)
         namespace = key.namespace or "default"
         sent = self._sent.get(key.digest()) or _Sent(f"{key.name}.{self._nanos(at_s):x}", 0, at_s)
         sent = sent._replace(times=sent.times + 1, at_s=at_s)
         self._cache(key, sent)
-        if not self._action and not self._correlator.accept(key, at_s):
+        if not self._action and not self._correlator.accept(key, pending.monotonic_s):
             return None
         repeat: Object | None = None
         if sent.times > 1:

@@ -69,6 +69,12 @@ class WorkQueue:
             waiting.cancel()
         self._timers[key] = loop.call_at(due, self._due, key)
 
+    def end_delays(self) -> None:
+        """Add all delayed keys now."""
+        for key, timer in list(self._timers.items()):
+            timer.cancel()
+            self._due(key)
+
     def add_rate_limited(self, key: str) -> None:
         """Add a key after a delay that doubles with each failure since ``forget``."""
         failures = self._failures[key] = self._failures.get(key, 0) + 1

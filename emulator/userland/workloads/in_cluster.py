@@ -39,4 +39,13 @@ def in_cluster_client(ctx: ContainerContext, user_agent: str) -> RestClient:
     config = KubeConfig(
         f"{scheme}://{join_host_port(host, port)}", token=texts[0].strip(), ca_pem=texts[1]
     )
-    return RestClient(config, rng=ctx.rng, network=ctx.network, user_agent=user_agent)
+
+    def read_token() -> str:
+        try:
+            return ctx.files.read(f"{ACCOUNT}/token").decode("utf-8", "replace").strip()
+        except OSError:
+            return config.token
+
+    return RestClient(
+        config, rng=ctx.rng, network=ctx.network, user_agent=user_agent, read_token=read_token
+    )

@@ -103,7 +103,7 @@ def test_the_first_machine_listens_on_both_families(machines: Cluster) -> None:
     wait_for("c has left", lambda: len(a.status()["machines"]) == 2)
 
 
-@pytest.mark.parametrize("offset_s", [-3600, 11 * 365 * 86400])
+@pytest.mark.parametrize("offset_s", [-31 * 86400, 11 * 365 * 86400])
 def test_a_wrong_clock_is_named_before_admission(machines: Cluster, offset_s: int) -> None:
     a, _, c = machines
     podwire = [sys.executable, "-c", WITH_CLOCK.format(offset_s)]

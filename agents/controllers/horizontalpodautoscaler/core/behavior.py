@@ -61,6 +61,11 @@ class History:
         self.wishes: tuple[Change, ...] = ()
         self.changes: tuple[Change, ...] = ()
 
+    def forget_future(self, now: float) -> None:
+        """Drop what is dated after ``now``, because the clock was set back."""
+        self.wishes = tuple(each for each in self.wishes if each.at <= now)
+        self.changes = tuple(each for each in self.changes if each.at <= now)
+
     def wish(self, replicas: int, now: float) -> None:
         """Remember a wish."""
         self.wishes = (*_since(self.wishes, now - LONGEST_S), Change(now, replicas))

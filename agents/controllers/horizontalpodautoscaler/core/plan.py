@@ -94,6 +94,7 @@ class Autoscaler:
         current = int((scale.get("spec") or {}).get("replicas") or 0)
         least = 1 if spec.get("minReplicas") is None else int(spec["minReplicas"])
         most = int(spec["maxReplicas"])
+        self._history.forget_future(now)
         if not self._history.wishes:
             self._history.wish(current, now)
         status.out["currentReplicas"] = (scale.get("status") or {}).get("replicas") or 0

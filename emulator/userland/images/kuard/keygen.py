@@ -91,9 +91,9 @@ class KeyGen:
         number, total = self._runs, config["numToGen"]
         self._runs += 1
         self._report(f"(ID {number}) Workload starting")
-        began, made = self._ctx.clock.time(), 0
+        began, made = self._ctx.clock.monotonic(), 0
         while not (total and made >= total):
-            if config["timeToRun"] and self._ctx.clock.time() - began >= config["timeToRun"]:
+            if config["timeToRun"] and self._ctx.clock.monotonic() - began >= config["timeToRun"]:
                 break
             await asyncio.sleep(KEY_S)
             made += 1

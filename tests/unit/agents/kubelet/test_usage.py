@@ -82,3 +82,10 @@ def test_the_summary_has_no_numbers_for_what_has_just_started() -> None:
     assert found["node"]["cpu"]["usageNanoCores"] == 500_000_000
     (pod,) = found["pods"]
     assert [each["name"] for each in pod["containers"]] == ["old"]
+
+
+def test_rates_are_measured_again_after_the_clock_was_set_back() -> None:
+    rates = Rates()
+    rates.note([Program("web", 30_000.0, 1.0, 0)], 30_010.0)
+    rates.note([Program("web", 30_000.0, 2.0, 0)], 1000.0)
+    assert rates.use(Program("web", 30_000.0, 7.0, 0), 1010.0) == (0.5, 10.0)

@@ -184,3 +184,9 @@ def test_a_damaged_key_of_the_authority_is_not_replaced(pki: Pki) -> None:
         UsageError, match=r"ca\.key: not an EC key; remove .*pki to generate new credentials"
     ):
         pki.start(pki.made)
+
+
+def test_certificates_stay_valid_if_the_clock_is_set_back(tmp_path: Path) -> None:
+    now = datetime.datetime.now(datetime.UTC)
+    issued = Authority(tmp_path, now).issue("user", "user")
+    assert x509.load_pem_x509_certificate(issued.cert.read_bytes()).not_valid_before_utc < now - DAY

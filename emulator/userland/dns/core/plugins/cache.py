@@ -30,6 +30,10 @@ class _Item(NamedTuple):
     stored_at: float
     ttl: int
 
+    def is_fresh(self, now: float) -> bool:
+        """Return whether the TTL is running; a clock that was set back does not extend it."""
+        return self.stored_at - self.ttl < now < self.stored_at + self.ttl
+
 
 class _Part:
     """The cache of successes, or that of denials."""
@@ -46,7 +50,7 @@ class _Part:
 
     def get(self, key: _Key, now: float) -> _Item | None:
         item = self.items.get(key)
-        if item is not None and now >= item.stored_at + item.ttl:
+        if item is not None and not item.is_fresh(now):
             del self.items[key]
             return None
         return item
@@ -112,7 +116,7 @@ class Cache:
         """Return the reply that is cached for a request, without changing the cache."""
         key = (request.name, request.type, request.dnssec_ok)
         items = filter(None, (part.items.get(key) for part in (self._success, self._denial)))
-        return next((each.reply for each in items if request.now < each.stored_at + each.ttl), None)
+        return next((each.reply for each in items if each.is_fresh(request.now)), None)
 
     def _keep(self, key: _Key, reply: Reply, request: Request) -> bool:
         """Remember a reply; False if it is not of the kind, or its zone is not cached."""

@@ -99,7 +99,7 @@ class _Source:
 
     def zone_at(self, now: float) -> _Zone | None:
         """Return the zone, reloaded if that is due; an invalid file keeps the old one."""
-        if not self._reload_s or now - self._read_at < self._reload_s:
+        if not self._reload_s or abs(now - self._read_at) < self._reload_s:
             return self._zone
         self._read_at = now
         log, where = self.setup.log, f'zone "{self._origin}" in "{self._path}"'

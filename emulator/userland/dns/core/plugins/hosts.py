@@ -65,7 +65,7 @@ class Hosts:
 
     def _reload(self, now: float) -> None:
         """Load the file again if it is due and has changed; a missing file keeps its names."""
-        if self._reload_s and now - self._read_at >= self._reload_s:
+        if self._reload_s and abs(now - self._read_at) >= self._reload_s:
             self._read_at = now
             if (text := self._file()) is not None and text != self._text:
                 self._load(text)

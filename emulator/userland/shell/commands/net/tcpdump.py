@@ -154,7 +154,7 @@ async def _capture(ctx: ShellContext, args: Arguments, name: str, link: LinkType
     wanted = await _compile(ctx, args, link)
     output = _Output(ctx, args, link, snapshot)
     waiting: asyncio.Queue[Record] = asyncio.Queue(MAX_WAITING)
-    epoch, direction = ctx.clock.time() - ctx.kernel.clock(), args.value("Q")
+    direction = args.value("Q")
     received = dropped = 0
 
     def sink(device: Device, at: float, frame: bytes, outbound: bool) -> None:
@@ -163,6 +163,7 @@ async def _capture(ctx: ShellContext, args: Arguments, name: str, link: LinkType
         if (device.name == "lo" and outbound) or direction == ("in" if outbound else "out"):
             return
         data = _cook(link, device, bytes(frame), outbound) if name == "any" else bytes(frame)
+        epoch = ctx.clock.time() - ctx.kernel.clock()
         record = Record(round((epoch + at) * 1_000_000) * 1000, data, len(data))
         if wanted(record.seen(link, outbound=outbound)):
             received += 1

@@ -202,3 +202,10 @@ def test_any_load_is_eventually_served_without_flapping() -> None:
             assert all(c > 0 for c in changes) or all(c < 0 for c in changes)
             share = load / world.replicas / 0.2
             assert share <= 0.56 or world.replicas == world.hpa["spec"]["maxReplicas"]
+
+
+def test_a_clock_that_is_set_back_does_not_prolong_the_stabilization() -> None:
+    history, earlier = History(), NOW - 8 * 3600
+    history.wish(9, NOW)
+    history.forget_future(earlier)
+    assert stabilized({"maxReplicas": 20}, history, 9, 2, earlier) == 2
