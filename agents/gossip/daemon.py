@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.outbox import Datagram
     from podwire.agents.gossip.host import HostSockets
-    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork, StackServer
 
 # Connections at a time; memberlist's limit for synchronizations.
 MAX_STREAMS: Final = 128
@@ -96,35 +96,46 @@ class GossipDaemon(asyncio.DatagramProtocol):
         self._streams: set[asyncio.Task[None]] = set()
         self._writers: dict[asyncio.StreamWriter, None] = {}
         self._socket: asyncio.DatagramTransport | None = None
+        self._server: StackServer | None = None
+        self._closed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
-    async def run(self) -> None:
-        """Serve until cancelled."""
+    async def run(self, on_listening: Callable[[], None] = lambda: None) -> None:
+        """Serve until cancelled or closed; ``on_listening`` is called when the port is bound."""
+        self._closed.clear()
         port = self._member.own.port
         self._socket, _ = await self._network.create_datagram_endpoint(
             lambda: self, (self._ip, port)
         )
         try:
-            server = await self._network.start_server(self._accept, self._ip, port)
+            self._server = await self._network.start_server(self._accept, self._ip, port)
         except BaseException:
             self._socket.close()
             self._socket = None
             raise
         try:
+            on_listening()
             self.update()
-            await server.serve_forever()
+            await self._closed.wait()
         finally:
-            if self._timer is not None:
-                self._timer.cancel()
-                self._timer = None
-            for task in self._streams:
-                task.cancel()
-            server.close()
-            for writer in [*self._writers]:
-                writer.transport.abort()
-            self._socket.close()
-            self._socket = None
-            self._host.close()
+            self.close()
+
+    def close(self) -> None:
+        """Free the port immediately, and let ``run`` return."""
+        if self._server is None or self._socket is None:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        for task in self._streams:
+            task.cancel()
+        self._server.close()
+        for writer in [*self._writers]:
+            writer.transport.abort()
+        self._socket.close()
+        self._server = self._socket = None
+        self._host.close()
+        self._closed.set()
 
     def update(self) -> None:
         """Handle events, send datagrams and set the timer; call it after using the member.
@@ -139,6 +150,18 @@ class GossipDaemon(asyncio.DatagramProtocol):
                 self._start_stream(event)
             else:
                 self._on_event(event)
+        self.send_datagrams()
+        at = self._member.get_timer()
+        if self._timer is not None:
+            if self._timer.when() == at:
+                return
+            self._timer.cancel()
+        self._timer = self._loop.call_at(at, self._wake)
+
+    def send_datagrams(self) -> None:
+        """Send the member's datagrams regardless of the gate, as a terminating process does."""
+        if self._socket is None:
+            return
         for datagram in self._member.datagrams_to_send():
             emulated = self._directory.emulated(datagram.ip)
             if datagram.via:
@@ -147,12 +170,6 @@ class GossipDaemon(asyncio.DatagramProtocol):
                 self._socket.sendto(datagram.data, (format_ip(emulated), datagram.port))
             elif self._host.reaches(datagram.ip):
                 self._host.send(datagram.data, datagram.ip, datagram.port)
-        at = self._member.get_timer()
-        if self._timer is not None:
-            if self._timer.when() == at:
-                return
-            self._timer.cancel()
-        self._timer = self._loop.call_at(at, self._wake)
 
     def _wake(self) -> None:
         self._timer = None

@@ -55,6 +55,7 @@ class Detector:
         self._on_change = on_change
         self._now = asyncio.get_running_loop().time
         self._rng = random.Random(env.rng.getrandbits(64))
+        self._yielding_ports = node.sockets.sockets.yielding_ports if options.yields_port else {}
         self._port = options.port or PORT
         if not options.port and PORT in node.taken_ports:
             self._port += 1
@@ -103,6 +104,13 @@ class Detector:
             return None
         return frozenset(x for x in self._missing() if self._awaited.get(x, 0) <= self._now())
 
+    def leave(self) -> None:
+        """Notify the live members that this one leaves; ``run`` must be cancelled next."""
+        own = self._member.own.name
+        others = [x for x in self._member.members() if x.name != own and x.state not in GONE]
+        self._member.leave_now(others, now=self._now())
+        self._daemon.send_datagrams()
+
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
@@ -119,14 +127,20 @@ class Detector:
     async def _serve(self) -> None:
         while True:
             try:
-                await self._daemon.run()
+                await self._daemon.run(self._offer_port)
+                self._env.log.warning("memberlist has yielded port %d to a program", self._port)
             except OSError as error:
                 self._env.log.error("memberlist cannot listen on port %d: %s", self._port, error)
+            finally:
+                self._yielding_ports.pop(self._port, None)
             self._is_bound = False
             self._on_change()
             await asyncio.sleep(REBIND_S)
             self._is_bound = True
             self._awaited = dict.fromkeys(self._missing(), self._now() + JOIN_S)
+
+    def _offer_port(self) -> None:
+        self._yielding_ports[self._port] = self._daemon.close
 
     def _missing(self) -> list[str]:
         records = ((name, self._member.member(name)) for name in self._peers)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.metallb.core.account import ACCOUNT
-from podwire.agents.metallb.core.options import MemberlistOptions
+from podwire.agents.metallb.core.options import BUILT_IN_MEMBERLIST
 from podwire.agents.metallb.state import LAYER_2, Announced
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
@@ -26,6 +26,7 @@ from podwire.emulator.kube.metallb import roster
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
+    from podwire.agents.metallb.core.options import MemberlistOptions
     from podwire.agents.metallb.detector import Detector
     from podwire.agents.metallb.state import SpeakerState
     from podwire.emulator.host.role import RoleEnv
@@ -88,8 +89,11 @@ async def run_layer_2(node: Layer2Node, env: RoleEnv) -> None:
     node.state.watchers.append(stale.set)
     try:
         async with client, asyncio.TaskGroup() as group:
-            await _Run(node, env, client, group, stale).follow()
+            run = _Run(node, env, client, group, stale)
+            node.state.leave = run.leave
+            await run.follow()
     finally:
+        node.state.leave = lambda: None
         node.state.watchers.remove(stale.set)
         node.responder.override({}, is_active=False)
         node.state.set_announced(LAYER_2, {})
@@ -115,6 +119,7 @@ class _Run:
         self._detector: Detector | None = None
         self._detecting: asyncio.Task[None] | None = None
         self._failed: frozenset[str] = frozenset()
+        self._is_witness = False
         self._unreported = asyncio.Event()
         # The overrides that the speaker's view calls for, when they are due, and those in force.
         self._wanted: Overrides = {}
@@ -137,6 +142,11 @@ class _Run:
             self._update_addresses()
             await wait_for_event(self._stale, self._due_at and self._due_at - self._now())
 
+    def leave(self) -> None:
+        """Leave memberlist, so that the other speakers need not detect a failure."""
+        if self._detector is not None:
+            self._detector.leave()
+
     def _roster_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         self._roster = roster.read_roster(new)
         self._node.state.is_installed = self._roster.is_installed
@@ -145,11 +155,13 @@ class _Run:
     async def _update_memberlist(self) -> None:
         """Start, stop or restart memberlist; without a pod, it runs only if it has peers."""
         node, members = self._node, self._roster.members
-        options = MemberlistOptions() if node.name in members and len(members) > 1 else None
+        options = BUILT_IN_MEMBERLIST if node.name in members and len(members) > 1 else None
         if node.state.is_installed:
             options = node.state.options and node.state.options.memberlist
         if options != self._options:
             if self._detecting is not None:
+                if not (node.state.is_installed and options is None and node.state.was_killed):
+                    self.leave()
                 self._detecting.cancel()
                 await asyncio.wait([self._detecting])
             self._options, self._detector, self._detecting = options, None, None
@@ -169,13 +181,18 @@ class _Run:
         node, responder = self._node, self._node.responder
         rankings = {key: x for key, x in self._roster.rankings.items() if node.name in x}
         known = self._detector.failed() if self._detector else None
-        failed = frozenset(x for x in known or () if any(x in each for each in rankings.values()))
+        is_witness = known is not None and node.name in self._roster.witnesses
+        failed = frozenset(
+            name
+            for name in known or ()
+            if is_witness or any(name in each for each in rankings.values())
+        )
         wanted = {} if known is None else self._overrides(rankings, failed)
         if wanted != self._wanted or self._failed - failed:
             self._wanted, self._due_at = wanted, self._now() + CONFIRM_S
-        if failed != self._failed:
+        if (failed, is_witness) != (self._failed, self._is_witness):
             self._has_recovered |= any(x in self._roster.members for x in self._failed - failed)
-            self._failed = failed
+            self._failed, self._is_witness = failed, is_witness
             self._unreported.set()
         self._applied = {key: x for key, x in self._applied.items() if wanted.get(key) == x}
         repeats = False
@@ -207,7 +224,8 @@ class _Run:
         while await self._unreported.wait():
             await self._env.gate.before_sync()
             self._unreported.clear()
-            annotations = {roster.FAILED: ",".join(sorted(self._failed)) or None}
+            has_report = self._failed or self._is_witness
+            annotations = {roster.FAILED: ",".join(sorted(self._failed)) if has_report else None}
             try:
                 body = {"metadata": {"annotations": annotations}}
                 await self._client.patch(NODES, "", self._node.name, body)

@@ -90,6 +90,7 @@ class SpeakerPod:
         finally:
             state.watchers.remove(self._changed)
             state.pods.remove(self._options)
+            state.was_killed = not self._ctx.stop.is_set()
             state.changed()
 
     def _changed(self) -> None:

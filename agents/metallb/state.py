@@ -31,6 +31,10 @@ class SpeakerState:
         self.is_installed = False
         # The options of the running speaker containers; pods can overlap, and the newest counts.
         self.pods: list[Options] = []
+        # Whether the container that exited last was killed, and so had no time to leave memberlist.
+        self.was_killed = False
+        # Leaves memberlist; it is called before the daemon terminates in an orderly way.
+        self.leave: Callable[[], None] = lambda: None
         # By protocol and by the key of the Service.
         self.announced: dict[str, Mapping[str, Announced]] = {LAYER_2: {}, BGP: {}}
         self.watchers: list[Callable[[], None]] = []

@@ -219,7 +219,12 @@ class Services:
         from podwire.agents.node.units.layer2_speaker import layer_2_node
 
         node = layer_2_node(self.config, self.uplink, self._speaker, self._speaker_state)
-        await self._supervise_speaker(lambda env: run_layer_2(node, env))
+        await self._supervise_speaker(lambda env: run_layer_2(node, env), self._leave_memberlist)
+
+    def _leave_memberlist(self) -> None:
+        """Let a speaker that terminates leave memberlist; a killed one has no time for that."""
+        if not self.units[SPEAKER].was_killed:
+            self._speaker_state.leave()
 
     async def _run_speaker_container(self, ctx: ContainerContext) -> int:
         from podwire.agents.node.units.layer2_speaker import run_container

@@ -35,7 +35,7 @@ from podwire.emulator.kube.metallb.advertising import EXCLUDED
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.metallb.installation import Installation
@@ -56,7 +56,7 @@ MAX_NAMED: Final = 8
 class Candidate(NamedTuple):
     """A Node that can announce addresses; ``peers`` have an established session with it.
 
-    ``failed`` are the nodes that its speaker considers failed.
+    ``failed`` are the nodes that its speaker considers failed, if it ``has_report``.
     """
 
     labels: Labels
@@ -64,6 +64,8 @@ class Candidate(NamedTuple):
     peers: tuple[str, ...] = ()
     failed: tuple[str, ...] = ()
     has_speaker: bool = True
+    is_ready: bool = True
+    has_report: bool = False
 
 
 class Cluster(NamedTuple):
@@ -89,21 +91,42 @@ class Verdict(NamedTuple):
     warning: str = ""
 
 
-def can_announce(node: Object, *, ignores_exclusion: bool = False) -> bool:
-    """Return whether a Node is a candidate: it is ready, has a network, and is not excluded."""
-    is_eligible = advertising.is_eligible(node, ignores_exclusion=ignores_exclusion)
-    return is_eligible and is_true(node, "Ready")
-
-
 def candidate_of(node: Object, installation: Installation | None = None) -> Candidate | None:
     """Return the facts of a Node that announcements depend on; None if it cannot announce."""
     speakers = {} if installation is None else installation.speakers
-    if not can_announce(node, ignores_exclusion=speakers.get(name_of(node), False)):
+    if not advertising.is_eligible(node, ignores_exclusion=speakers.get(name_of(node), False)):
         return None
     address = address_or_none(next(iter(node_ips(node)), ""))
     has_speaker = installation is None or name_of(node) in speakers
-    failed = roster.failed_speakers(node)
-    return Candidate(labels_of(node), address, established_peers(node), failed, has_speaker)
+    return Candidate(
+        labels_of(node),
+        address,
+        established_peers(node),
+        roster.failed_speakers(node),
+        has_speaker,
+        is_ready=is_true(node, "Ready"),
+        has_report=roster.has_report(node),
+    )
+
+
+def live_candidates(
+    candidates: Mapping[str, Candidate], members: Collection[str]
+) -> dict[str, Candidate]:
+    """Return the Ready candidates, and the other ``members`` of memberlist that have not failed.
+
+    Only Ready nodes are believed, because the report of a dead one is stale.  If none of them
+    reports, as when memberlist is disabled, readiness is the only evidence.
+    """
+    ready = [each for each in candidates.values() if each.is_ready and each.has_speaker]
+    accused = {name for each in ready for name in each.failed}
+    relies_on_readiness = bool(ready) and not any(each.has_report for each in ready)
+    live = {}
+    for name, each in candidates.items():
+        if each.is_ready:
+            live[name] = each
+        elif name in members and name not in accused and not relies_on_readiness:
+            live[name] = each._replace(failed=())
+    return live
 
 
 def rank(scores: Mapping[str, int], address: str) -> list[str]:

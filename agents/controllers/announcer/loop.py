@@ -10,6 +10,7 @@ from podwire.agents.controllers.announcer.core import (
     Candidate,
     Cluster,
     candidate_of,
+    live_candidates,
     plan_announcement,
     ranking_of,
 )
@@ -37,6 +38,8 @@ from podwire.emulator.kube.metallb.installation import (
 from podwire.emulator.net.addr import prefix_or_none
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -56,6 +59,9 @@ class AnnouncerLoop:
         # The LoadBalancer Services, each with its ranking unless that is stale.
         self._balanced: dict[str, roster.Ranking | None] = {}
         self._installation: Installation | None = None
+        # The eligible nodes, memberlist's members, and the eligible nodes that count as alive.
+        self._eligible: dict[str, Candidate] = {}
+        self._members: Collection[str] = ()
         self._candidates: dict[str, Candidate] = {}
         self._config = BalancerConfig(context, self._reconcile_all)
         if (routes := context.config.network_routes) is not None:
@@ -66,10 +72,21 @@ class AnnouncerLoop:
         self._slices.add_index(SLICES_OF_SERVICE, lambda piece: (service_key_of(piece),))
         self._slices.add_handler(self._slice_changed)
         context.informer(NODES).add_handler(self._node_changed)
-        context.informer(CONFIGMAPS).add_handler(lambda *_: self._publishing.add(roster.NAME))
+        context.informer(CONFIGMAPS).add_handler(self._roster_changed)
         context.informer(PODS).add_handler(self._pod_changed)
         for resource in _WORKLOADS:
             context.informer(resource).add_handler(self._workload_changed)
+
+    def _roster_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        self._members = roster.read_roster(new).members
+        self._update_candidates()
+        self._publishing.add(roster.NAME)
+
+    def _update_candidates(self) -> None:
+        candidates = live_candidates(self._eligible, self._members)
+        if candidates != self._candidates:
+            self._candidates = candidates
+            self._reconcile_all()
 
     def _pod_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         if (old and running_speaker(old)) != (new and running_speaker(new)):
@@ -86,7 +103,8 @@ class AnnouncerLoop:
         if found != self._installation:
             self._installation = found
             pairs = ((name_of(x), candidate_of(x, found)) for x in informer(NODES).lister.list())
-            self._candidates = {name: candidate for name, candidate in pairs if candidate}
+            self._eligible = {name: candidate for name, candidate in pairs if candidate}
+            self._update_candidates()
             self._reconcile_all()
             self._publishing.add(roster.NAME)
 
@@ -115,13 +133,13 @@ class AnnouncerLoop:
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         name = name_of(new or old or {})
         candidate = None if new is None else candidate_of(new, self._installation)
-        if candidate == self._candidates.get(name):
+        if candidate == self._eligible.get(name):
             return
         if candidate is None:
-            del self._candidates[name]
+            del self._eligible[name]
         else:
-            self._candidates[name] = candidate
-        self._reconcile_all()
+            self._eligible[name] = candidate
+        self._update_candidates()
 
     def _reconcile_all(self) -> None:
         for key in self._balanced:

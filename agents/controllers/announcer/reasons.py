@@ -10,6 +10,7 @@ from podwire.agents.controllers.announcer.core import (
     Cluster,
     candidate_of,
     decide,
+    live_candidates,
 )
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
@@ -26,7 +27,7 @@ from podwire.emulator.kube.client.announcements import (
 )
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.counterfactuals import create, named, subject_of, without_fields
-from podwire.emulator.kube.metallb import advertising, kinds
+from podwire.emulator.kube.metallb import advertising, kinds, roster
 from podwire.emulator.kube.metallb.installation import find_installation
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import ranges_of, read_config
@@ -99,7 +100,8 @@ def _speaker_problem(inputs: Inputs) -> Reason | None:
             f"{announcing_node(service)} and {rivals} each answer for {address}, because their "
             "MetalLB speakers cannot reach each other."
         )
-        remedy = "Let memberlist's TCP and UDP packets (port 7946 by default) pass between nodes."
+        port = "7946 by default" if own else roster.BUILT_IN_PORT
+        remedy = f"Let memberlist's TCP and UDP packets (port {port}) pass between nodes."
         return Reason("session-down", cause, remedy)
     if own is None or not (missing := next((x for x in parts if NO_SPEAKER in x), "")):
         return None
@@ -166,9 +168,10 @@ def _progress(inputs: Inputs) -> int:
     # The pod network's ranges include the address if only the nodes were missing.
     is_covered = is_delegated and announced_condition(service).get("reason") == "NoNodes"
     own = inputs.installation
+    eligible = {name_of(x): candidate for x in inputs.nodes if (candidate := candidate_of(x, own))}
     cluster = Cluster(
         config._replace(l2=config.l2 if is_heard else (), bgp=passed_on),
-        {name_of(x): candidate for x in inputs.nodes if (candidate := candidate_of(x, own))},
+        live_candidates(eligible, members=[announcing_node(service)]),
         topology,
         has_routers=inputs.settings["mode"] == "bgp" and not is_delegated,
         ranges=(Prefix.single(found[1]),) if is_covered else (),

@@ -4,16 +4,26 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from podwire.emulator.kube.metallb.roster import BUILT_IN_PORT
+
 # The values of --log-level, from the most verbose one.
 LEVELS: Final = ("all", "debug", "info", "warn", "error", "none")
 
 
 class MemberlistOptions(NamedTuple):
-    """``port`` is 0 for the default one, and ``key`` is empty for no encryption."""
+    """``port`` is 0 for the default one, and ``key`` is empty for no encryption.
+
+    If ``yields_port``, any program that binds the port takes it from the speaker.
+    """
 
     port: int = 0
     key: bytes = b""
     profile: str = "lan"
+    yields_port: bool = False
+
+
+# A user who has not installed MetalLB expects every port to be free.
+BUILT_IN_MEMBERLIST: Final = MemberlistOptions(BUILT_IN_PORT, yields_port=True)
 
 
 class Options(NamedTuple):

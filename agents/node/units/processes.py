@@ -22,11 +22,14 @@ def list_process(unit: Unit, processes: Processes, node: str) -> None:
     """List a daemon whenever it runs.  A signal ends it, and its supervisor restarts it."""
     command, pid = _COMMANDS.get(unit.name, unit.name).format(node=node), 0
 
+    def handle_signal(name: str) -> None:
+        unit.restart(is_clean=name != "KILL")
+
     def update(is_running: bool) -> None:
         nonlocal pid
         processes.programs.pop(pid, None)
         if is_running:
-            pid = processes.add_program(Program(command, unit.since, lambda name: unit.restart()))
+            pid = processes.add_program(Program(command, unit.since, handle_signal))
 
     unit.on_process = update
     update(not unit.gate.is_dead)

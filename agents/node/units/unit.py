@@ -31,6 +31,8 @@ class Unit:
         self.since = now()
         # It is down because of ``systemctl stop``.
         self.is_stopped = False
+        # Its last process has ended without time to clean up.
+        self.was_killed = False
         self.changed = asyncio.Event()
         self.killed = asyncio.Event()
         # Called when it starts again, and when it ends.
@@ -74,16 +76,16 @@ class Unit:
             self._start()
         self._notify()
 
-    def restart(self) -> None:
+    def restart(self, *, is_clean: bool = True) -> None:
         """End the running daemon and start it again."""
-        self._end(is_clean=True)
+        self._end(is_clean=is_clean)
         self._start()
         self._notify()
 
     def _end(self, *, is_clean: bool) -> None:
         killed = f"{self.name}.service: Main process exited, code=killed, status=9/KILL"
         self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else killed)
-        self.since = self._now()
+        self.since, self.was_killed = self._now(), not is_clean
         self.gate.discard_held()
         self.on_process(False)
         self.on_end()

@@ -4,6 +4,9 @@ MetalLB's speakers each watch all Nodes and EndpointSlices and rank the candidat
 control plane ranks them once, in a ConfigMap.  A speaker answers for an address if its memberlist
 considers all nodes before it failed, and lists the failed nodes in an annotation of its Node, from
 which the control plane updates the Service's condition.
+
+As in MetalLB, a NotReady node keeps its addresses.  The control plane needs evidence that it lives,
+so some members are witnesses: they report on all members, with an empty list if none has failed.
 """
 
 from __future__ import annotations
@@ -28,6 +31,9 @@ FAILED: Final = "podwire.dev/failed-speakers"
 # Candidates for each address.  This bounds the ConfigMap, and the nodes of a large cluster that run
 # memberlist.  If all of them fail, the address moves when they become NotReady.
 MAX_RANKED: Final = 16
+# memberlist's port without an installation.  Users' agents need the default port, and this one is
+# above the ranges of NodePorts and of ephemeral ports.
+BUILT_IN_PORT: Final = 61946
 
 
 class Roster(NamedTuple):
@@ -36,6 +42,11 @@ class Roster(NamedTuple):
     is_installed: bool = False
     members: Mapping[str, str] = {}
     rankings: Mapping[str, Ranking] = {}
+
+    @property
+    def witnesses(self) -> list[str]:
+        """The members that report on all others, and not only on those in their rankings."""
+        return [*self.members][:MAX_RANKED]
 
     def data(self) -> dict[str, str]:
         """Return the ConfigMap's data."""
@@ -60,6 +71,11 @@ def read_roster(config_map: Object | None) -> Roster:
 def failed_speakers(node: Object) -> tuple[str, ...]:
     """Return the nodes that a Node's speaker has reported as failed."""
     return tuple(filter(None, annotations_of(node).get(FAILED, "").split(",")))
+
+
+def has_report(node: Object) -> bool:
+    """Return whether a Node's speaker reports failed nodes, even if there are none."""
+    return FAILED in annotations_of(node)
 
 
 def first_alive(ranking: Iterable[str], failed: Collection[str]) -> str:

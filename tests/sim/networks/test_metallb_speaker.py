@@ -12,7 +12,7 @@ import pytest
 import podwire
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.announcements import announced_condition, announcing_node
-from podwire.emulator.kube.client.resource import CONFIGMAPS, DAEMONSETS, NODES, Resource
+from podwire.emulator.kube.client.resource import CONFIGMAPS, DAEMONSETS, NODES, PODS, Resource
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
 
 if TYPE_CHECKING:
@@ -155,7 +155,7 @@ async def until_statuses(cluster: podwire.Cluster, resource: Resource, *nodes: s
 @pytest.mark.slow
 def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> None:
     async def is_listening(cluster: podwire.Cluster) -> bool:
-        return ":7946" in (await cluster.exec(THIRD, "ss", "-lnu")).stdout
+        return ":61946" in (await cluster.exec(THIRD, "ss", "-lnu")).stdout
 
     async def scenario() -> None:
         async with podwire.Cluster(nodes=3, clients=1, dns=False, time="virtual") as cluster:
@@ -173,11 +173,13 @@ def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> N
 
             for protocol in ("tcp", "udp"):
                 for chain in ("INPUT", "OUTPUT"):
-                    rule = (chain, "-p", protocol, "--dport", "7946", "-j", "DROP")
+                    rule = (chain, "-p", protocol, "--dport", "61946", "-j", "DROP")
                     await cluster.exec(FIRST, "iptables", "-I", *rule)
             await until_message(cluster, f"also announced from {FIRST}")
             await until_answered_by(cluster, FIRST, SECOND)
-            assert "cannot reach each other" in str(await cluster.diagnose())
+            report = str(await cluster.diagnose())
+            assert "cannot reach each other" in report
+            assert "port 61946" in report
             for chain in ("INPUT", "OUTPUT") * 2:
                 await cluster.exec(FIRST, "iptables", "-D", chain, "1")
             await until_answered_by(cluster, FIRST)
@@ -193,6 +195,158 @@ def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> N
                 return not await is_listening(cluster)
 
             await until(has_stopped)
+
+    podwire.run(scenario, time="virtual")
+
+
+async def listeners(cluster: podwire.Cluster, node: str, port: int) -> list[str]:
+    """Return the protocol and the address of each socket that listens on a port."""
+    rows = map(str.split, (await cluster.exec(node, "ss", "-lntu")).stdout.splitlines())
+    return sorted(f"{row[0]} {row[4]}" for row in rows if row[4].endswith(f":{port}"))
+
+
+async def until_listeners(cluster: podwire.Cluster, node: str, port: int, count: int) -> None:
+    async def are_there() -> bool:
+        return len(await listeners(cluster, node, port)) == count
+
+    await until(are_there)
+
+
+@pytest.mark.slow
+def test_the_built_in_speaker_leaves_every_port_to_programs() -> None:
+    def agent(port: int, flags: str) -> dict[str, Any]:
+        container = {"name": "c", "image": "nicolaka/netshoot", "command": ["nc", flags, f"{port}"]}
+        spec = {"nodeName": FIRST, "hostNetwork": True, "containers": [container]}
+        spec |= {"restartPolicy": "Never", "terminationGracePeriodSeconds": 0}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "agent"}, "spec": spec}
+
+    async def scenario() -> None:
+        async with podwire.Cluster(nodes=3, clients=1, dns=False, time="virtual") as cluster:
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            for port, owner in ((7946, FIRST), (61946, SECOND)):
+                for flags in ("-lk", "-lu"):
+                    await until_answered_by(cluster, FIRST)
+                    await until_listeners(cluster, FIRST, 61946, 2)
+                    await cluster.apply(agent(port, flags))
+                    await cluster.wait("pod/agent")
+                    await until_answered_by(cluster, owner)
+                    assert len(await listeners(cluster, FIRST, port)) == 1
+                    await cluster.delete("pod/agent")
+                    await cluster.wait("pod/agent", "delete")
+
+            await install(cluster, "ServiceL2Status")
+            await label(cluster, FIRST, {"speaks": "yes"})
+            await until_listeners(cluster, FIRST, 7946, 2)
+            assert not await listeners(cluster, FIRST, 61946)
+            assert (await cluster.exec(FIRST, "nc", "-l", "7946")).exit_code == 1
+            await cluster.delete("namespace/lb")
+            await until_listeners(cluster, FIRST, 61946, 2)
+            assert not await listeners(cluster, FIRST, 7946)
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_a_terminated_speaker_leaves_memberlist_and_a_killed_one_fails() -> None:
+    async def departures(cluster: podwire.Cluster) -> int:
+        journal = await cluster.exec(SECOND, "journalctl", "-u", "speaker")
+        return journal.stdout.count(f"NodeLeave {FIRST}")
+
+    async def departs_within_2_s(cluster: podwire.Cluster, before: int) -> bool:
+        await asyncio.sleep(2)
+        return await departures(cluster) > before
+
+    async def settled(cluster: podwire.Cluster) -> int:
+        await until_answered_by(cluster, FIRST)
+        await asyncio.sleep(15)  # for all speakers to join
+        return await departures(cluster)
+
+    async def speaker_pod(cluster: podwire.Cluster) -> str:
+        pods = (await cluster._api.client.list(PODS, "lb")).items
+        own = (x for x in pods if x["spec"].get("hostNetwork") and x["spec"]["nodeName"] == FIRST)
+        return f"pod/{next(own)['metadata']['name']}"
+
+    async def scenario() -> None:
+        async with podwire.Cluster(nodes=3, clients=1, dns=False, time="virtual") as cluster:
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            before = await settled(cluster)
+            await cluster.exec(FIRST, "systemctl", "stop", "speaker")
+            assert await departs_within_2_s(cluster, before)
+            assert announcing_node(await cluster.get("service/web")) == SECOND
+            await cluster.exec(FIRST, "systemctl", "start", "speaker")
+
+            before = await settled(cluster)
+            await cluster.exec(FIRST, "systemctl", "restart", "speaker")
+            assert await departs_within_2_s(cluster, before)
+
+            before = await settled(cluster)
+            async with cluster.crash(FIRST):
+                assert not await departs_within_2_s(cluster, before)
+                await until_answered_by(cluster, SECOND)
+
+            await install(cluster, "ServiceL2Status")
+            for node in (FIRST, SECOND, THIRD):
+                await label(cluster, node, {"speaks": "yes"})
+            await until_listeners(cluster, FIRST, 7946, 2)
+            before = await settled(cluster)
+            await cluster.delete(await speaker_pod(cluster), namespace="lb")
+            assert await departs_within_2_s(cluster, before)
+
+            before = await settled(cluster)
+            async with cluster.crash(await speaker_pod(cluster), namespace="lb"):
+                assert not await departs_within_2_s(cluster, before)
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_the_daemon_leaves_memberlist_on_sigterm_but_not_on_sigkill() -> None:
+    """Only with routers is the speaker a process, and a target of faults."""
+
+    async def has_left(cluster: podwire.Cluster) -> bool:
+        await asyncio.sleep(2)
+        return "NodeLeave" in (await cluster.exec("node-1", "journalctl", "-u", "speaker")).stdout
+
+    async def scenario() -> None:
+        async with podwire.Cluster(racks=1, nodes=2, dns=False, time="virtual") as cluster:
+            await cluster.apply(WEB.replace("NODE", "node-1"))
+            await install(cluster, "ServiceL2Status")
+            for node in cluster.nodes:
+                await label(cluster, node, {"speaks": "yes"})
+                await until_listeners(cluster, node, 7946, 2)
+            await asyncio.sleep(5)  # for the speakers to join
+            async with cluster.crash("node-0/speaker"):
+                assert not await has_left(cluster)
+            for signal, leaves in (("-KILL", False), ("-TERM", True)):
+                await asyncio.sleep(5)
+                assert (await cluster.exec("node-0", "pkill", signal, "speaker")).exit_code == 0
+                assert await has_left(cluster) == leaves
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_a_not_ready_node_keeps_its_address_until_it_fails() -> None:
+    async def until_not_ready(cluster: podwire.Cluster, node: str) -> None:
+        await cluster.wait(f"node/{node}", "condition=Ready=Unknown", timeout=120)
+        await asyncio.sleep(5)  # for an address to move
+
+    async def scenario() -> None:
+        async with podwire.Cluster(nodes=3, clients=1, dns=False, time="virtual") as cluster:
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            await until_answered_by(cluster, FIRST)
+            async with cluster.cut(FIRST, "controlplane"):
+                await until_not_ready(cluster, FIRST)
+                await until_answered_by(cluster, FIRST, timeout_s=2)
+                assert announcing_node(await cluster.get("service/web")) == FIRST
+
+                async with cluster.crash(f"{SECOND}/kubelet"), cluster.poweroff(FIRST):
+                    await until_answered_by(cluster, SECOND, timeout_s=10)
+                    await until_not_ready(cluster, SECOND)
+                    await until_answered_by(cluster, SECOND, timeout_s=2)
+                    message = announced_condition(await cluster.get("service/web"))["message"]
+                    assert message == f'announcing from node "{SECOND}" with protocol "layer2"'
+            await until_answered_by(cluster, FIRST, timeout_s=120)
 
     podwire.run(scenario, time="virtual")
 
@@ -256,6 +410,10 @@ def test_routes_need_a_speaker_pod_and_an_available_network() -> None:
             client = cluster._api.client
             await cluster.apply(WEB.replace("NODE", "node-0"))
             await until_next_hops(cluster, 2)
+            async with cluster.crash("node-1/kubelet"):
+                await cluster.wait("node/node-1", "condition=Ready=Unknown", timeout=120)
+                await asyncio.sleep(5)  # for a route to be withdrawn
+                await until_next_hops(cluster, 2)
             statuses = await install(cluster, "ServiceBGPStatus", "frr-k8s")
             await until_next_hops(cluster, 0)
             assert "no speaker pod runs" in str(await cluster.trace("client-0", "198.51.100.1:80"))

@@ -115,12 +115,20 @@ class SocketTable(PassiveOpen, LocalDelivery):
         # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
         self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
         self._ping = PingSockets(ns, rng, self.mib, self.settings)
+        # The ports of built-in daemons that a real machine would not have.  When a program binds
+        # one, its function is called once, and must close the daemon's sockets.
+        self.yielding_ports: dict[int, Callable[[], None]] = {}
 
     # -- opening sockets -----------------------------------------------------------------------
 
     def _bind(self, ip: int, v6only: bool | None, device: str) -> Binding:
         is_only = bool(self.settings.bindv6only) if v6only is None else v6only
         return bind(self._ns, ip, is_only, device)
+
+    def _reclaim(self, port: int) -> None:
+        release = self.yielding_ports.pop(port, None)
+        if release is not None:
+            release()
 
     def tcp_listen(
         self,
@@ -137,6 +145,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         default is net.ipv6.bindv6only.  Raises OSError: EADDRINUSE, EADDRNOTAVAIL, EINVAL.
         """
         binding = self._bind(ip, v6only, device)
+        self._reclaim(port)
         if not port:
             free = pick_port(
                 self._rng, self.settings, lambda candidate: self._listening(binding, candidate)
@@ -222,6 +231,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
     ) -> UdpSocket:
         """Open a UDP socket, with addresses as in ``tcp_listen``; see ``UdpSockets.bind``."""
         binding = self._bind(ip or any_address(remote.ip if remote else 0), v6only, device)
+        self._reclaim(port)
         return self._udp.bind(binding, port, remote, device, reuse_address=reuse_address)
 
     def ping_open(self, source: int = 0, device: str = "") -> PingSocket:

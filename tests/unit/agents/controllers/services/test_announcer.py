@@ -10,7 +10,8 @@ import pytest
 from podwire.agents.controllers.announcer.core import (
     Candidate,
     Cluster,
-    can_announce,
+    candidate_of,
+    live_candidates,
     plan_announcement,
 )
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
@@ -146,12 +147,35 @@ def test_other_services_are_not_announced() -> None:
     ("conditions", "labels", "expected"),
     [
         ({"Ready": "True", "NetworkUnavailable": "False"}, {}, True),
-        ({"Ready": "Unknown"}, {}, False),
+        ({"Ready": "Unknown"}, {}, True),
         ({"Ready": "True", "NetworkUnavailable": "True"}, {}, False),
         ({"Ready": "True"}, {EXCLUDED: ""}, False),
     ],
 )
 def test_candidates(conditions: dict[str, str], labels: dict[str, str], expected: bool) -> None:
     listed = [{"type": name, "status": status} for name, status in conditions.items()]
-    node = {"metadata": {"labels": labels}, "status": {"conditions": listed}}
-    assert can_announce(node) == expected
+    node = {"metadata": {"name": "a", "labels": labels}, "status": {"conditions": listed}}
+    assert (candidate_of(node) is not None) == expected
+
+
+WITNESS = Candidate({}, has_report=True)
+NOT_READY = WITNESS._replace(is_ready=False)
+
+
+@pytest.mark.parametrize(
+    ("others", "members", "is_live"),
+    [
+        pytest.param([WITNESS], "abc", True, id="witnessed"),
+        pytest.param([WITNESS], "bc", False, id="no member"),
+        pytest.param([WITNESS, WITNESS._replace(failed=("a",))], "abc", False, id="accused"),
+        pytest.param([WITNESS, NOT_READY._replace(failed=("a",))], "abc", True, id="stale report"),
+        pytest.param([Candidate({})], "abc", False, id="no memberlist"),
+        pytest.param([], "a", True, id="no successor"),
+    ],
+)
+def test_a_not_ready_node_stays_a_candidate_while_memberlist_has_it(
+    others: list[Candidate], members: str, is_live: bool
+) -> None:
+    candidates = dict(zip("abc", [NOT_READY._replace(failed=("b",)), *others], strict=False))
+    live = live_candidates(candidates, {*members})
+    assert live.get("a") == (NOT_READY if is_live else None)
