@@ -33,6 +33,7 @@ from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.host_access import Forwarder
 from podwire.emulator.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
 from podwire.emulator.testing.serving.network.hooks import intercepting
+from podwire.emulator.testing.serving.process import check_startup_timeout
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
 from podwire.emulator.testing.serving.replicas import Replicas, is_running
@@ -73,6 +74,7 @@ class ClusterPrograms(ClusterObjects):
         grace_period: int = 30,
         pre_stop: int = 0,
         service_account: str = "",
+        startup_timeout: float | None = None,
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
@@ -94,12 +96,14 @@ class ClusterPrograms(ClusterObjects):
         The block starts when all nodes can reach the application.  Raises the error of a failed
         startup, ``UsageError`` for an unsupported ``program``, ``ApiError`` if a pod already
         exists, and ``TimeoutError`` if a pod is not reachable within 30 seconds, or if a function
-        neither returns nor listens within 60 seconds (300 in virtual time).
+        neither returns nor listens within ``startup_timeout`` seconds: by default 15 minutes, or 6
+        hours in virtual time.
         """
         client = self._api.client
         wanted = Manifests(
             kind, name, namespace, port, replicas, grace_period, pre_stop, service_account
         )
+        check_startup_timeout(startup_timeout)
         check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
         if service_account and kind != "Pod":  # only its controller would see the error
             async with advised(self._api, namespace):
@@ -118,7 +122,14 @@ class ClusterPrograms(ClusterObjects):
             for pod in pods if spec.get("publishNotReadyAddresses") else ():
                 await self._until_forwarded(name, namespace, pod["metadata"]["name"], pod_ips(pod))
             listening = target_port(service, port) if service and port else None, tls
-            create = functools.partial(Replica, program, listening, self._machines, client)
+            create = functools.partial(
+                Replica,
+                program,
+                listening,
+                self._machines,
+                client,
+                startup_timeout_s=startup_timeout,
+            )
             stack.enter_context(intercepting(client.config.server))
             await stack.enter_async_context(Replicas(create, self._served).running(pods, later))
             for pod in pods:

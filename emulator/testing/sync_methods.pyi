@@ -257,6 +257,7 @@ class SyncMethods:
         grace_period: int = 30,
         pre_stop: int = 0,
         service_account: str = "",
+        startup_timeout: float | None = None,
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 import ipaddress
+import logging
+import math
 import signal
 import threading
 import time
@@ -28,11 +30,17 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
     from podwire.emulator.testing.serving.programs import Program
 
+LOG: Final = logging.getLogger("podwire")
 # A main function that exits this soon after it begins, or listens, has failed to start.
 START_S: Final = 0.1
-# How long a function may take to return an application or to listen, in real and virtual time.
-LISTEN_WITHIN_S: Final = 60.0
-LISTEN_WITHIN_VIRTUAL_S: Final = 300.0
+# When a function that has neither returned an application nor listened draws a warning, in real and
+# virtual time.
+SLOW_START_S: Final = 60.0
+SLOW_START_VIRTUAL_S: Final = 300.0
+# When it fails by default.  A factory may wait for its dependencies, even through an eviction.  An
+# idle cluster simulates these hours in well under a minute.
+STARTUP_TIMEOUT_S: Final = 900.0
+STARTUP_TIMEOUT_VIRTUAL_S: Final = 6 * 3600.0
 # How long a main function has to handle SIGTERM when the test has left it.
 LAST_GRACE_S: Final = 5.0
 ON_THE_LOOP: Final = (
@@ -40,6 +48,13 @@ ON_THE_LOOP: Final = (
     "web.run_app or uvicorn.run, pass the coroutine function or the application. For one that "
     "blocks, omit port=, or pass 'lambda: asyncio.to_thread(main)'."
 )
+
+
+def check_startup_timeout(seconds: float | None) -> None:
+    """Raise UsageError unless the argument of ``serve`` is None or a positive number."""
+    is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
+    if seconds is not None and not (is_number and seconds > 0):
+        raise UsageError(f"startup_timeout must be a positive number of seconds, got {seconds!r}")
 
 
 class _WatchedNetwork(ChosenNetwork):
@@ -64,6 +79,7 @@ class Process:
         program: Program,
         port: int | None,
         on_exit: Callable[[Process, int], None],
+        startup_timeout_s: float | None = None,
     ) -> None:
         self.instance = instance
         self.context = instance.context()
@@ -78,7 +94,9 @@ class Process:
         self._addresses: dict[int, str] = {}
         self._is_application = not is_function(program)
         is_virtual = isinstance(instance.loop, SimLoop)
-        self._limit_s = LISTEN_WITHIN_VIRTUAL_S if is_virtual else LISTEN_WITHIN_S
+        default_s = STARTUP_TIMEOUT_VIRTUAL_S if is_virtual else STARTUP_TIMEOUT_S
+        self._limit_s = startup_timeout_s or default_s
+        self._slow_s = min(self._limit_s, SLOW_START_VIRTUAL_S if is_virtual else SLOW_START_S)
         self._has_started = False
         self._is_exiting = False
         self._stopping = asyncio.Event()
@@ -102,17 +120,32 @@ class Process:
         main.add_done_callback(self._on_end)
 
     async def _until_ready(self, main: asyncio.Task[None]) -> None:
-        limit_s = self._limit_s
         either: set[asyncio.Future[None]] = {main, self._ready}
-        done, _ = await asyncio.wait(either, timeout=limit_s, return_when=asyncio.FIRST_COMPLETED)
-        if not done and not self._is_application:
-            found = ", ".join(f"port {port} at {host}" for port, host in self._addresses.items())
-            raise TimeoutError(
-                f"{self._program!r} neither returned an application nor listened on port "
-                f"{self._port} within {limit_s:g} s (it listens on {found or 'no port'}): listen "
-                "at 0.0.0.0, or omit port= if it is a worker"
+
+        async def is_starting_after(seconds: float) -> bool:
+            timeout = None if math.isinf(seconds) else seconds
+            done, _ = await asyncio.wait(
+                either, timeout=timeout, return_when=asyncio.FIRST_COMPLETED
             )
+            return not done and not self._is_application
+
+        if await is_starting_after(self._slow_s):
+            # Waiting cannot help a function that has bound its port to a loopback address.
+            if self._port in self._addresses or self._slow_s == self._limit_s:
+                raise TimeoutError(self._describe_slow_start(self._slow_s))
+            problem = self._describe_slow_start(self._slow_s)
+            LOG.warning("%s. It fails after %g s.", problem, self._limit_s)
+            if await is_starting_after(self._limit_s - self._slow_s):
+                raise TimeoutError(self._describe_slow_start(self._limit_s))
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+
+    def _describe_slow_start(self, waited_s: float) -> str:
+        found = ", ".join(f"port {port} at {host}" for port, host in self._addresses.items())
+        return (
+            f"{self._program!r} neither returned an application nor listened on port {self._port} "
+            f"within {waited_s:g} s (it listens on {found or 'no port'}): listen at 0.0.0.0, omit "
+            "port= if it is a worker, or raise startup_timeout= if it needs more time"
+        )
 
     def _on_listen(self, host: str, port: int) -> None:
         self._addresses[port] = host
@@ -140,11 +173,15 @@ class Process:
 
     def _call(self) -> Any:
         """Call the function on the event loop, which no timeout can interrupt."""
-        deadline = time.monotonic() + self._limit_s
+        began = time.monotonic()
 
         def sleep(original: Hook, seconds: float) -> None:
-            if asyncio._get_running_loop() and time.monotonic() + seconds > deadline:
-                raise UsageError(f"{self._program!r} does not return. {ON_THE_LOOP}")
+            if asyncio._get_running_loop():
+                waited_s = time.monotonic() - began
+                if waited_s + seconds > self._limit_s:
+                    raise UsageError(f"{self._program!r} does not return. {ON_THE_LOOP}")
+                if waited_s <= self._slow_s < waited_s + seconds:
+                    LOG.warning("%r blocks the event loop. %s", self._program, ON_THE_LOOP)
             original(seconds)
 
         try:

@@ -58,8 +58,11 @@ class Replica:
         machines: Machines,
         api: RestClient,
         pod: Object,
+        *,
+        startup_timeout_s: float | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
+        self._startup_timeout_s = startup_timeout_s
         self._program = program
         self._port, self._tls = listening
         key = self._namespace, self._pod = pod["metadata"]["namespace"], pod["metadata"]["name"]
@@ -203,7 +206,9 @@ class Replica:
             run.instance.resume()
         elif not self._is_closing and not self._is_exiting:
             instance = Instance(self._namespace, self._pod, self._network, log=self._log)
-            run = self._outside.copy().run(Process, instance, self._program, self._port, self._exit)
+            run = self._outside.copy().run(
+                Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
+            )
             instance.errors = self._errors
             instance.variables, instance.account = self._follower.variables, self._follower.account
             if not isinstance(self._loop, SimLoop):

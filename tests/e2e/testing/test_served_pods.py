@@ -129,7 +129,10 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
             (web.Application, {}, UsageError, "pass port="),
             (both, {"port": 80}, UsageError, "pass port="),
             (local, {"port": 80}, TimeoutError, "port 80 at 127.0.0.1.*omit port="),
-            (lambda: time.sleep(9999), {"port": 80}, UsageError, "does not return"),
+            (lambda: time.sleep(99999), {"port": 80}, UsageError, "does not return"),
+            (forever, {"port": 80, "startup_timeout": 5}, TimeoutError, "within 5 s.*no port"),
+            (forever, {"port": 80, "startup_timeout": 400}, TimeoutError, "within 400 s"),
+            (forever, {"port": 80, "startup_timeout": 0}, UsageError, "startup_timeout must be"),
             (lambda: asyncio.Runner().run(waiting), {"port": 80}, RuntimeError, "web.run_app"),
             (public, {"port": 80, "tls": tls}, UsageError, "tls="),
             (forever, {"kind": "Job"}, UsageError, "kind must be"),
@@ -146,6 +149,18 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
 
     with pytest.warns(ServedCodeWarning):
         simulate(check)
+
+
+def test_a_factory_may_wait_for_longer_than_an_eviction(caplog: pytest.LogCaptureFixture) -> None:
+    async def create_app() -> Any:
+        await asyncio.sleep(360)
+        return greet
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(create_app, name="app", port=80):
+            assert "neither returned an application nor listened" in caplog.text
+
+    simulate(check)
 
 
 def test_signals_follow_pre_stop_and_stay_in_their_pod() -> None:
