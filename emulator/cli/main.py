@@ -120,7 +120,7 @@ def _parser_of(loaded: Mapping[str, Subcommand], *, lists_all: bool) -> argparse
     commands = parser.add_subparsers(dest="verb", metavar="SUBCOMMAND")
     texts = {**overview.subcommands(), **overview.plugin_subcommands()} if lists_all else {}
     for name in texts if lists_all else loaded:
-        text = overview.summary(name)
+        text = overview.summary(name) if lists_all or overview.is_built_in(name) else None
         description = text and f"{text[0].upper()}{text[1:]}."
         inner = commands.add_parser(name, help=texts.get(name, text), description=description)
         if name in loaded:
@@ -180,7 +180,7 @@ def parse(arguments: list[str]) -> tuple[Subcommand | None, argparse.Namespace]:
     if subcommand is None and chosen is not None:
         parser.error(_explain_unknown(chosen, arguments))
     command: list[str] = []
-    if arguments[:1] == ["kubectl"]:
+    if arguments[:1] == ["kubectl"] and overview.is_built_in("kubectl"):
         from podwire.emulator.cli.kubectl import split_arguments
 
         # argparse must not see kubectl's flags.
@@ -203,7 +203,7 @@ def parse(arguments: list[str]) -> tuple[Subcommand | None, argparse.Namespace]:
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
-    if chosen in _REAL_TIME:
+    if chosen in _REAL_TIME and overview.is_built_in(chosen):
         require_real_time()
     args.command_line = arguments
     return subcommand, args
@@ -246,7 +246,7 @@ def module_of(name: str) -> str:
 
 def _load(name: str, arguments: list[str] | None) -> Subcommand | None:
     """The subcommand of that name, or None; ``arguments`` is None if it is not going to run."""
-    if overview.summary(name) and name not in networks.VERBS:
+    if overview.is_built_in(name) and name not in networks.VERBS:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
             return cast("Subcommand", importlib.import_module(module))

@@ -73,6 +73,16 @@ _GROUPS: Final = {
 }
 # All built-in subcommands except those of faults, whose table the others need not import.
 GENERAL: Final = {name: text for group in _GROUPS.values() for name, text in group.items()}
+# The subcommands that existed when plug-ins were introduced.  A plug-in's subcommand replaces any
+# other built-in one, so that a new release does not hide it.  Never add a name.
+RESERVED: Final = frozenset(
+    (
+        *("up", "down", "stop", "start", "status", "nodes", "images", "kind", "doctor", "version"),
+        *("env", "kubeconfig", "calicoctl", "exec", "shell", "join", "run", "demo", "compare"),
+        *("trace", "capture", "logs", "cut", "impair", "crash", "poweroff", "hang", "slow", "heal"),
+        *("etcd", "controlplane", "node"),
+    )
+)
 
 
 def groups() -> dict[str, dict[str, str]]:
@@ -98,7 +108,12 @@ def summary(name: str) -> str | None:
 def plugin_subcommands() -> dict[str, str]:
     """Return the subcommands that other packages add, with their packages."""
     found = networks.verbs_of_packages()
-    return {name: text for name, text in found.items() if summary(name) is None}
+    return {name: text for name, text in found.items() if name not in RESERVED}
+
+
+def is_built_in(name: str) -> bool:
+    """Return whether a subcommand is built in, and no plug-in replaces it."""
+    return summary(name) is not None and (name in RESERVED or name not in plugin_subcommands())
 
 
 def help_page() -> str:
@@ -110,8 +125,14 @@ def help_page() -> str:
         epilog="'podwire SUBCOMMAND --help' shows the options of a subcommand.",
     )
     page.add_argument("-V", "--version", action="store_true", help=summary("version"))
-    for title, texts in {**groups(), "From other packages": plugin_subcommands()}.items():
+    plugins = plugin_subcommands()
+    for title, texts in groups().items():
         group = page.add_argument_group(title)
         for name, text in texts.items():
-            group.add_argument(name, help=text)
+            if name not in plugins:
+                group.add_argument(name, help=text)
+    group = page.add_argument_group("From other packages")
+    for name, text in plugins.items():
+        note = "; replaces the built-in subcommand" if summary(name) else ""
+        group.add_argument(name, help=text + note)
     return page.format_help()

@@ -34,6 +34,20 @@ def test_its_entry_points_work_in_a_cluster(product: Checkout) -> None:
         assert product.podwire("exec", "node-0", "--", "curl", "-s", ip) == "You will go far.\n"
 
 
+def test_a_later_built_in_subcommand_does_not_hide_its_own(product: Checkout) -> None:
+    info = product.room / "packages/alias-1.0.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text("Name: alias\nVersion: 1.0\n")
+    entries = "".join(f"{name} = staticctl\n" for name in ("list", "kubectl", "status"))
+    (info / "entry_points.txt").write_text(f"[podwire.verbs]\n{entries}")
+    product.env["PYTHONPATH"] += f"{os.pathsep}{info.parent}"
+    own = product.podwire("staticctl", "--help").split()
+    for name, is_replaced in (("list", True), ("kubectl", True), ("status", False)):
+        words = product.podwire(name, "--help").replace(name, "staticctl").split()
+        assert (words == own) == is_replaced
+    assert " ".join(product.podwire("--help").split()).count("replaces the built-in") == 2
+
+
 def test_its_tests_pass(product: Checkout) -> None:
     package = product.env["PYTHONPATH"].rpartition(os.pathsep)[2]
     options = ("-q", "-c", os.devnull, "-p", "no:cacheprovider")
