@@ -267,6 +267,10 @@ class NetNs(Lookups):
 
     # -- numbers and timers ----------------------------------------------------------------------
 
+    def vtep_ports(self) -> tuple[int, ...]:
+        """Return the UDP ports on which the kernel receives VXLAN."""
+        return tuple(dict.fromkeys(port for port, _ in self.vteps))
+
     def netnsid(self, other: NetNs) -> int:
         """The number that this namespace has for another one (RTM_NEWNSID)."""
         return self._netnsids.setdefault(other.name, len(self._netnsids))
