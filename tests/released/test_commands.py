@@ -50,6 +50,11 @@ class Running:
         self.kubectl = kubectl
         self.status = json.loads(checkout.podwire("status", "-o", "json"))
 
+    def recorded(self, name: str) -> Iterator[Path]:
+        """Yield a file of this release; with racks, on which it is recorded, of all releases."""
+        has_racks = self.commands.name == "commands-racks.txt"
+        return HERE.glob(f"{'interface-*' if has_racks else self.commands.parent.name}/{name}")
+
 
 @pytest.fixture(scope="module", params=SESSIONS)
 def running(
@@ -68,8 +73,9 @@ def running(
 
 def test_json_output_has_every_field(running: Running) -> None:
     """It runs first, while the cluster is as new as the one that was recorded."""
-    for file in running.commands.parent.glob("json-fields.json"):
-        now = json_outputs(running.checkout)
+    files = [*running.recorded("json-fields.json")]
+    now = json_outputs(running.checkout) if files else {}
+    for file in files:
         for command, fields in json.loads(file.read_text()).items():
             assert not {*fields} - {*now[command]}, command
 
@@ -98,10 +104,12 @@ def test_ctrl_c_is_130(running: Running, words: tuple[str, ...]) -> None:
 
 
 def test_the_api_server_offers_every_resource(running: Running) -> None:
-    before = json.loads((running.commands.parent / "api.json").read_text())
-    if running.status["network"] == "flannel":
-        before = {path: told for path, told in before.items() if "projectcalico" not in path}
-    assert list(no_longer_offered(api(running.kubectl), before)) == []
+    now = api(running.kubectl)
+    for file in running.recorded("api.json"):
+        before = json.loads(file.read_text())
+        if running.status["network"] == "flannel":
+            before = {path: told for path, told in before.items() if "projectcalico" not in path}
+        assert list(no_longer_offered(now, before)) == []
 
 
 def test_control_sockets_know_every_method(running: Running) -> None:

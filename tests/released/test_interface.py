@@ -6,6 +6,7 @@ import copy
 import http.client
 import json
 import sys
+import tomllib
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -62,9 +63,14 @@ def test_every_subcommand_accepts_its_released_arguments(
 
 
 def test_every_python_name_is_there(interface: Path, product: Checkout) -> None:
-    names = (interface / "python-names.txt").read_text()
+    names = "".join(file.read_text() for file in sorted(interface.glob("*-names.txt")))
     missing = product.run(sys.executable, "-P", str(HERE / "find_names.py"), stdin=names)
     assert not missing, f"no longer there, or not as documented:\n{missing}"
+
+
+def test_the_extra_explore_installs_hypothesis() -> None:
+    project = tomllib.loads((THIS / "pyproject.toml").read_text())["project"]
+    assert "hypothesis>=6.100" in project["optional-dependencies"]["explore"]
 
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=name_of)

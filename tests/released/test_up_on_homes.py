@@ -27,6 +27,8 @@ pytestmark = [
 ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.dev/underlay")
 # A VXLAN device gets a random MAC address at each boot.
 ADDRESSES += (".flannel.alpha.coreos.com/backend-data", ".flannel.alpha.coreos.com/backend-v6-data")
+# It exists only while a LoadBalancer Service has a ready endpoint, so a reboot replaces it.
+SPEAKERS = "ConfigMap/kube-system/metallb-speakers"
 POD_SUBNETS = "podwire.dev/pod-subnets"
 CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
 
@@ -61,6 +63,7 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             return cluster.kubectl("--kubeconfig", kubeconfig, *argv).out
 
         before = json.loads((folder / "objects.json").read_text())
+        before.pop(SPEAKERS, None)
         for place in before:
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
@@ -84,6 +87,10 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
         wait_until(f"{url} answers", lambda: WELCOME in page())
         if service := before.get("Service/shop/web6"):
             url = f"http://[{service['spec']['clusterIP']}]"
+            wait_until(f"{url} answers", lambda: WELCOME in page())
+        if "Gateway.gateway.networking.k8s.io/shop/door" in before:
+            path = "jsonpath={.status.addresses[0].value}"
+            url = f"http://{kubectl('get', '-n', 'shop', 'gateway/door', '-o', path)}/shop/"
             wait_until(f"{url} answers", lambda: WELCOME in page())
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out

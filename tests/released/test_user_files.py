@@ -14,6 +14,13 @@ from tests.released.write import fail_scenario
 HERE = Path(__file__).parent
 LESSONS = sorted(HERE.glob("interface-*/lessons/*.yaml"))
 REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
+# The faults of each replay file, as a report prints them.
+SCHEDULE = """\
+# chaos() block 1
+- {at: 0s, for: 1s, cut: [node-1, node-0]}
+# chaos() block 2
+- {at: 0s, for: 1s, cut: [node-1, node-0]}
+"""
 
 pytestmark = pytest.mark.e2e
 
@@ -40,5 +47,4 @@ def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: 
     assert read_replay(str(migrated)) == replay
     out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
     assert "assert [True, True] != [True, True]" in out
-    schedule = file.read_text()[file.read_text().index("# chaos() block 1") :]
-    assert f"{schedule}\nReplay this run:" in out
+    assert f"{SCHEDULE}\nReplay this run:" in out

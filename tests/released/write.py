@@ -4,7 +4,7 @@
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-2 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-4
+    python -m tests.released.write interface CHECKOUT tests/released/interface-5
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
@@ -12,7 +12,7 @@ HTTP, so that it works whatever the modules of the commit are called.  Keys, cer
 in the data are those of clusters that lived for this only.
 
 NAME selects among the clusters.  ``machines`` needs root.  For ``interface``, first write
-``replay/scenario.py`` in the folder.
+``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-4``.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 INPUTS = Path(__file__).parent / "inputs"
 NETWORKS = ("flannel", "calico", "gossip", "weave")
-CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks")
+CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks", "gateway")
 RACKS = ("--network", "calico", "--racks", "2", "--nodes", "2", "--ip-family", "dual")
 IMAGES = ("shop:1", "registry.example/acme/tool:2")
 SHORTEST_LEASE_S = 600
@@ -147,6 +147,9 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
         kubectl("wait", "-n", "shop", "--for=condition=Complete", "job/opening", "--timeout=60s")
     elif network == "calico":
         kubectl("apply", "-f", str(INPUTS / "calico.yaml"))
+    elif network == "gateway":
+        kubectl("apply", "-f", str(INPUTS / "gateway.yaml"))
+        kubectl("wait", "-n", "shop", "--for=condition=Programmed", "gateway/door", "--timeout=60s")
     elif network.endswith("-dual"):
         kubectl("apply", "-f", str(INPUTS / "dual-stack.yaml"))
     for workload in ("deployment/web", "daemonset/cleaner"):
@@ -238,6 +241,9 @@ def write_interface(checkout: Checkout, folder: Path) -> None:
     write_json(folder / "command-line.json", command_line(checkout))
     names = "\n".join(dict.fromkeys(documented_names(checkout.path)))
     (folder / "python-names.txt").write_text(f"# See interface-1 for the syntax.\n{names}\n")
+    exported = checkout.run(sys.executable, "-P", str(INPUTS.with_name("exported_names.py")))
+    (folder / "exported-names.txt").write_text(exported)
+    write_json(folder / "reach/outputs.json", reach_outputs(checkout, folder / "reach"), levels=3)
     with cluster(checkout, *RACKS) as kubectl:
         write_json(folder / "json-fields.json", json_outputs(checkout))
         write_json(folder / "api.json", api(kubectl), levels=1)
@@ -259,6 +265,17 @@ def json_outputs(checkout: Checkout) -> dict[str, list[str]]:
     checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=0")
     found["diagnose"] = fields("diagnose")
     checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=1")
+    return found
+
+
+def reach_outputs(checkout: Checkout, folder: Path) -> dict[str, dict[str, Any]]:
+    """Run ``reach`` with each line of a folder's ``arguments.txt``; returns codes and fields."""
+    found = {}
+    for line in (folder / "arguments.txt").read_text().splitlines():
+        argv = checkout.argv("reach", *line.split(), "-o", "json")
+        done = subprocess.run(argv, cwd=folder, env=checkout.env, capture_output=True, check=False)
+        fields = json_fields(json.loads(done.stdout)) if done.stdout else []
+        found[line] = {"exit code": done.returncode, "fields": fields}
     return found
 
 
