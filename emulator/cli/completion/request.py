@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 # The metavars of arguments, by what they name.
 _NODES: Final = ("NODE", "POD|NODE", "FROM", "TO[:PORT]", "NAME[,NAME…]", "COMPONENT")
-_FILES: Final = ("FILE", "DIR", "DIRECTORY", "cluster.yaml")
+# Every other argument completes paths, as it does in a shell without this completion.  So a new
+# argument that takes a path needs no entry here, whatever its metavar.
+_NEVER_PATHS: Final = (*_NODES, "NAME", "NAME,…", "POD", "INCIDENT", "N", "TIME", "PERCENT", "BOOL")
+_NAME_DESTINATIONS: Final = ("name", "cluster", "namespace", "nodes")
 # Their --name is that of a pod, a node or an etcd member.
 _OTHER_NAME: Final = ("run", "node", "etcd")
 # These accept etcd and the control plane in the place of a node.
@@ -50,15 +53,22 @@ class _Values(argcomplete.completers.BaseCompleter):
         parser: argparse.ArgumentParser,
         parsed_args: argparse.Namespace,
     ) -> Iterable[str]:
-        if action.metavar in _FILES or action.dest == "argv":
-            return _files(prefix)
+        paths = _files(prefix) if _may_be_path(action) else []
         try:
             values = _values(action, parser.prog.removeprefix("podwire "), parsed_args)
         except (UsageError, OSError):  # a message would garble the line that is being edited
-            return ()
+            return paths
         # Only the last item of a comma-separated list is incomplete.
         head = prefix[: prefix.rfind(",") + 1]
-        return [head + value for value in values]
+        return [*(head + value for value in values), *paths]
+
+
+def _may_be_path(action: argparse.Action) -> bool:
+    if action.type in (int, float):
+        return False
+    if action.metavar is None:
+        return action.dest not in _NAME_DESTINATIONS
+    return action.metavar not in _NEVER_PATHS
 
 
 def _values(action: argparse.Action, command: str, args: argparse.Namespace) -> Iterable[str]:

@@ -22,6 +22,8 @@ CASES = {
     "podwire exec --name lab wo": "worker",
     "podwire kind cr": "create",
     "podwire up my": "my $(cluster) file's.yaml",
+    "podwire reach my": "my $(cluster) file's.yaml",
+    "podwire learn verify my": "my $(cluster) file's.yaml",
 }
 # The completed command is printed instead of run; requests for completions have no arguments.
 PRINT_ARGUMENTS = """podwire() { (($#)) && printf '<%s>\\n' "$@" || command podwire; }"""

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
+import re
+from pathlib import Path
+
 import argcomplete
 import pytest
 
-from podwire.emulator.cli.main import main
+from podwire.emulator.cli import version
+from podwire.emulator.cli.main import complete_parser, main
 from podwire.emulator.cluster.spec.kind_origin import marker
 
 
@@ -107,3 +112,42 @@ def test_a_command_runs_normally_inside_another_program_s_completion(monkeypatch
     monkeypatch.setenv("_ARGCOMPLETE", "1")
     assert main(["list", "-o", "json"]) == 0
     assert capsys.readouterr().out == "[]\n"
+
+
+def arguments_of(parser, command=""):
+    """Yield each argument that takes any value, with the words that precede this value."""
+    positionals = ""
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, inner in action.choices.items():
+                yield from arguments_of(inner, f"{command}{name} ")
+        elif action.nargs != 0:
+            before = f"{action.option_strings[-1]} " if action.option_strings else positionals
+            if not action.choices:
+                yield f"{command}{before}", action
+            if not action.option_strings:
+                positionals += f"{next(iter(action.choices or ['word']))} "
+
+
+def takes_path(action):
+    words = rf"{action.metavar} {action.dest} {action.option_strings}"
+    return (
+        action.type is Path
+        or re.search(r"(?i)file|dir|folder|path|lesson|yaml|argv", words)
+        or re.search(r"FILE|\bor files\b|\b(this|a) (file|directory)\b", action.help or "")
+    )
+
+
+@pytest.mark.slow
+def test_every_argument_that_takes_a_path_completes_paths(complete, tmp_path):
+    (tmp_path / "shop.yaml").touch()
+    lines = [words for words, action in arguments_of(complete_parser()) if takes_path(action)]
+    assert {"reach ", "up --from ", "learn word ", "images ", "etcd --log-outputs "} <= {*lines}
+    assert [words for words in lines if "shop.yaml" not in complete(f"{words}sho")] == []
+
+
+@pytest.mark.parametrize("form", [{}, {"metavar": "BUNDLE"}, {"type": Path}])
+def test_a_new_option_completes_paths(form, complete, tmp_path, monkeypatch):
+    (tmp_path / "shop.yaml").touch()
+    monkeypatch.setattr(version, "add_arguments", lambda p: p.add_argument("--new", **form))
+    assert complete("version --new sho") == ["shop.yaml"]
