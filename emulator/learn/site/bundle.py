@@ -18,8 +18,7 @@ import zipfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.learn.site import bytecode, npm, sources
+from podwire.emulator.learn.site import bytecode, checked_file, npm, sources
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -81,9 +80,8 @@ def _cached_archive(pyodide: Path, files: dict[str, bytes], report: Callable[[st
     cache = npm.cache_directory() / "archive"
     key = hashlib.sha256(npm.PINS["pyodide"].integrity.encode() + Path(__file__).read_bytes())
     key.update(bytecode.COMPILER.read_bytes() + _pack(files))
-    with contextlib.suppress(OSError):
-        if (cached := cache.read_bytes()).startswith(key.digest()):
-            return cached[key.digest_size :]
+    if (cached := checked_file.read(cache)).startswith(key.digest()):
+        return cached[key.digest_size :]
     with zipfile.ZipFile(pyodide / _STDLIB) as original:
         names = (name for name in original.namelist() if not _UNUSED_STDLIB.match(name))
         stdlib = {name: original.read(name) for name in names}
@@ -95,8 +93,7 @@ def _cached_archive(pyodide: Path, files: dict[str, bytes], report: Callable[[st
     files |= {_STDLIB: buffer.getvalue(), _WASM: (pyodide / _WASM).read_bytes()}
     archive = gzip.compress(_pack(files), compresslevel=6, mtime=0)
     if is_compiled:
-        with contextlib.suppress(OSError):
-            replace_file(cache, key.digest() + archive)
+        checked_file.write(cache, key.digest() + archive)
     return archive
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import marshal
 import shutil
@@ -11,8 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.learn.site import npm
+from podwire.emulator.learn.site import checked_file, npm
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -32,9 +30,8 @@ def compile_in_place(
     modules = [(tree, name) for tree in trees for name in tree if name.endswith(".py")]
     salt = COMPILER.read_bytes()
     keys = [hashlib.sha256(salt + name.encode() + tree[name]).digest() for tree, name in modules]
-    known: dict[bytes, bytes] = {}
-    with contextlib.suppress(OSError, EOFError, ValueError, TypeError):
-        known = dict(marshal.loads(cache.read_bytes()))
+    cached = checked_file.read(cache)
+    known: dict[bytes, bytes] = marshal.loads(cached) if cached else {}
     missing = {
         key: (name, tree[name])
         for key, (tree, name) in zip(keys, modules, strict=True)
@@ -49,8 +46,7 @@ def compile_in_place(
                 "than one exported with Node.js 20 or newer"
             )
             return False
-        with contextlib.suppress(OSError):
-            replace_file(cache, marshal.dumps({key: known[key] for key in keys}, _FORMAT))
+        checked_file.write(cache, marshal.dumps({key: known[key] for key in keys}, _FORMAT))
     for key, (tree, name) in zip(keys, modules, strict=True):
         del tree[name]
         tree[f"{name}c"] = known[key]

@@ -15,6 +15,8 @@ from podwire.emulator.base.errors import UsageError
 
 # Has the SHA-256 of each exported file; only a file with that content is replaced or removed.
 MANIFEST: Final = "podwire-export.json"
+# A directory or, in a linked worktree, a file.  No export has anything in it.
+_GIT: Final = ".git"
 
 
 def exported_files(directory: Path) -> dict[str, str]:
@@ -25,7 +27,7 @@ def exported_files(directory: Path) -> dict[str, str]:
         raise UsageError(f"{directory}: {nearest.name} is not a directory; choose another path")
     if not directory.is_dir():
         raise UsageError(f"{directory}: not a directory; the directory comes before the lessons")
-    if not any(directory.iterdir()):
+    if all(entry.name == _GIT for entry in directory.iterdir()):
         return {}
     manifest = directory / MANIFEST
     if not manifest.is_file():
@@ -67,7 +69,7 @@ def install(source: Path, directory: Path) -> None:
 
 
 def _is_inside(name: str) -> bool:
-    return name != MANIFEST and {"", ".", ".."}.isdisjoint(name.split("/"))
+    return name != MANIFEST and {"", ".", "..", _GIT}.isdisjoint(name.split("/"))
 
 
 def _hash(path: Path) -> str:

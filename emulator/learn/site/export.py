@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 import shutil
@@ -101,8 +102,9 @@ def _write_page(site: Path) -> None:
         for path in folder.rglob("*")
         if path.suffix in dashboard.MEDIA_TYPES
     }
+    fetch_once = functools.cache(npm.fetch)
     for name, (package, file) in TERMINAL_FILES.items():
-        sources[site / "xterm" / name] = npm.fetch(package) / file
+        sources[site / "xterm" / name] = fetch_once(package) / file
     for target, source in sources.items():
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(source, target)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import hashlib
 import itertools
 import json
 import shlex
@@ -170,3 +171,15 @@ def test_a_failure_at_any_step_changes_nothing(
         else:
             break
     assert step > len(NEW)
+
+
+@pytest.mark.parametrize("git", [".git/HEAD", ".git"])
+def test_a_directory_may_have_only_git(tmp_path: Path, git: str) -> None:
+    site = write(tmp_path / "site", {git: "mine"})
+    install(write(tmp_path / "old", OLD), site)
+    install(write(tmp_path / "new", NEW), site)
+    assert (site / git).read_text() == "mine"
+    assert (site / "index.html").read_text() == "new"
+    (site / MANIFEST).write_text(json.dumps({git: hashlib.sha256(b"mine").hexdigest()}))
+    with pytest.raises(UsageError, match="damaged"):
+        install(tmp_path / "old", site)
