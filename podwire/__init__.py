@@ -11,10 +11,10 @@ started.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from podwire.exports import lazy
 
+TYPE_CHECKING = False  # instead of importing typing; see command.py
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
     from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject

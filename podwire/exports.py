@@ -7,8 +7,8 @@ and images.  They must not pay for the parts of the API that only tests use.
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
+TYPE_CHECKING = False  # instead of importing typing; see command.py
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.state.retention import RetentionPolicy
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.startup import Step
+    from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.etcd.core.access import EtcdAccess
 
@@ -104,6 +105,7 @@ def supervise(
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
     retention: RetentionPolicy,
+    signals: StopSignals,
     dashboard: Dashboard | None = None,
     private_descriptors: tuple[int, ...] = (),
     abort_descriptor: int | None = None,
@@ -115,7 +117,7 @@ def supervise(
     their path.  ``private_descriptors`` are closed in the forked processes. ``abort_descriptor``
     becomes readable when the process that waits for the cluster to come up has given up: the
     cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's status;
-    ``on_down`` is called before the first component is stopped.
+    ``on_down`` is called before the first component is stopped.  ``signals`` must be recording.
     """
     close = (*private_descriptors, *directory.descriptors())
     channel: socket.socket | None = None
@@ -137,7 +139,7 @@ def supervise(
 
     try:
         if not plan.embedded_etcd:
-            _claim_external_etcd(plan)
+            signals.run(_claim_external_etcd(plan))
         listener = _listen_for_api_server(plan)
         components = ComponentTable(plan, listener, dashboard)
         channel, zygote = _fork_zygote(components, directory, close)
@@ -157,6 +159,7 @@ def supervise(
             ended,
             listener,
             retention,
+            signals,
         )
         return Ended(asyncio.run(supervising), is_kept)
     except UsageError:
@@ -171,10 +174,10 @@ def supervise(
             directory.remove()
 
 
-def _claim_external_etcd(plan: ClusterPlan) -> None:
-    asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
+async def _claim_external_etcd(plan: ClusterPlan) -> None:
+    await _check_etcd(plan.etcd_endpoints, plan.spec.etcd_access)
     if plan.runs_servers:
-        asyncio.run(_lock_etcd(plan))
+        await _lock_etcd(plan)
 
 
 def _listen_for_api_server(plan: ClusterPlan) -> socket.socket | None:
@@ -242,6 +245,7 @@ async def _supervise(
     on_end: Callable[[End, bool], None],
     listener: socket.socket | None,
     retention: RetentionPolicy,
+    signals: StopSignals,
 ) -> str | None:
     # After the fork, so that the zygote already imports on another CPU.
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
@@ -263,18 +267,23 @@ async def _supervise(
     loop = asyncio.get_running_loop()
     raise_limit()
     loop.set_exception_handler(AcceptFailures(log))
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, supervisor.stop, End.SIGNAL)
-    if plan.member is not None and not plan.is_disposable:
-        # An engine that restarts a machine must not delete the cluster.
-        loop.add_signal_handler(signal.SIGTERM, supervisor.stop, End.STOP)
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
-        loop.add_signal_handler(signal.SIGHUP, supervisor.stop, End.HANGUP)
+    # Also if they were ignored, as SIGINT is for a script's background job.
+    signals.catch(signal.SIGINT)
+    signals.catch(signal.SIGTERM)
+    is_announced = False
+
+    def on_signal(number: int) -> None:
+        loop.call_soon_threadsafe(supervisor.stop, _end_by_signal(plan, number))
 
     def up() -> None:
+        nonlocal is_announced
+        status = supervisor.status()
+        if signals.first is not None:
+            return  # it interrupted the start, which must not remove a resumed cluster
+        is_announced = True
         if abort_descriptor is not None:
             loop.remove_reader(abort_descriptor)
-        on_up(supervisor.status())
+        on_up(status)
         if plan.is_disposable:
             return
         # In a thread, since a busy disk can take seconds.
@@ -299,11 +308,20 @@ async def _supervise(
         loop.add_reader(abort_descriptor, supervisor.stop, End.GIVEN_UP)
     try:
         # Its errors are read in shells that may have selected another cluster.
-        with suggesting_for(plan.spec.name):
+        with suggesting_for(plan.spec.name), signals.notifying(on_signal):
             await supervisor.run(up, on_down, retention)
     finally:
-        on_end(supervisor.end or End.FAILURE, supervisor.was_up)
+        on_end(supervisor.end or End.FAILURE, is_announced)
     return end_reason
+
+
+def _end_by_signal(plan: ClusterPlan, number: int) -> End:
+    if number == signal.SIGHUP:
+        return End.HANGUP
+    if number == signal.SIGTERM and plan.member is not None and not plan.is_disposable:
+        # An engine that restarts a machine must not delete the cluster.
+        return End.STOP
+    return End.SIGNAL
 
 
 async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:

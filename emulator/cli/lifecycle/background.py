@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import signal
 import socket
 import time
 from typing import TYPE_CHECKING, Any, Final
@@ -24,12 +23,11 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.supervisor.caller import Caller
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.startup import Step
+    from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 STDOUT: Final = 1
 STDERR: Final = 2
-# Signals that interrupt a command that waits for a cluster.
-INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def give_up(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
@@ -45,45 +43,47 @@ def run_detached(
     directory: ClusterDirectory,
     lifetime: Lifetime,
     retention: RetentionPolicy,
+    signals: StopSignals,
     progress: Progress,
     started_at: float,
 ) -> int:
     """Fork the supervisor into its own session and wait until the cluster is up or has failed.
 
-    If this process exits before that, the supervisor stops the cluster.  INTERRUPTS are blocked:
-    from the fork on, an interrupt of this command must find it waiting.
+    If this process exits or gets a signal before that, the supervisor stops the cluster.  The
+    supervisor decides which came first: once it has reported that it is up, the command succeeds.
     """
     if (caller := waiting_caller()) is not None:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
-        return _supervise_here(plan, directory, lifetime, retention, caller)
+        return _supervise_here(plan, directory, lifetime, retention, signals, caller)
     from podwire.emulator.cluster.supervisor.zygote import fork
 
     ours, theirs = socket.socketpair()
     try:
         pid = fork()
     except PodwireError:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
         give_up(directory, retention)
         raise
     if pid == 0:
         ours.close()
         status = 1
         try:
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
             directory.name_holder()
-            status = _supervisor_process(plan, directory, lifetime, retention, theirs)
+            status = _supervisor_process(plan, directory, lifetime, retention, signals, theirs)
         finally:
             os._exit(status)
     theirs.close()
-    with ours, ours.makefile() as lines:
-        try:
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
-            return _wait_until_up(lines, plan, lifetime, progress, started_at)
-        except (KeyboardInterrupt, SystemExit):
-            progress.finish()
+
+    def abort(number: int) -> None:
+        with contextlib.suppress(OSError):  # the supervisor has exited
             ours.shutdown(socket.SHUT_WR)
-            for _ in lines:
-                """The supervisor closes the socket when nothing of the cluster is left."""
+
+    with ours, ours.makefile() as lines, signals.notifying(abort):
+        try:
+            return _wait_until_up(lines, plan, lifetime, progress, started_at)
+        except PodwireError:
+            if signals.first is not None:
+                with contextlib.suppress(ChildProcessError):
+                    os.waitpid(pid, 0)  # it exits when nothing of the cluster is left
+                signals.raise_if_received()
             raise
 
 
@@ -92,6 +92,7 @@ def _supervise_here(
     directory: ClusterDirectory,
     lifetime: Lifetime,
     retention: RetentionPolicy,
+    signals: StopSignals,
     caller: Caller,
 ) -> int:
     """Run the supervisor, and notify the caller when the cluster is up; errors are raised.
@@ -117,6 +118,7 @@ def _supervise_here(
             on_up=on_up,
             lifetime=lifetime,
             retention=retention,
+            signals=signals,
             dashboard=with_feeds,
             private_descriptors=(caller.answers, *streams, *lifetime.descriptors()),
         )
@@ -176,6 +178,7 @@ def _supervisor_process(
     directory: ClusterDirectory,
     lifetime: Lifetime,
     retention: RetentionPolicy,
+    signals: StopSignals,
     terminal: socket.socket,
 ) -> int:
     os.setsid()
@@ -204,6 +207,7 @@ def _supervisor_process(
             on_up=on_up,
             lifetime=lifetime,
             retention=retention,
+            signals=signals,
             dashboard=with_feeds,
             private_descriptors=(terminal.fileno(), *lifetime.descriptors()),
             abort_descriptor=terminal.fileno(),

@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.emulator.base.commands import Command, in_terminal
 from podwire.emulator.base.imports import importing
-from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
-from podwire.emulator.cli.lifecycle.background import INTERRUPTS, STDERR, give_up, run_detached
+from podwire.emulator.cli.lifecycle.background import STDERR, give_up, run_detached
 from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
@@ -33,6 +32,7 @@ from podwire.emulator.cluster.state.stored import (
 )
 from podwire.emulator.cluster.supervisor.capacity import find_capacity, shortage
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
+from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
 from podwire.emulator.host.watched_process import parent_process
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ def open_for(
 
 def begin(args: argparse.Namespace) -> Lifetime:
     """Handle the signals that end a start, and read the options of ``add_lifetime_options``."""
-    # Clean up on these signals, too, until the supervisor installs its own handlers.
+    # Clean up on these signals, too, while no ``StopSignals`` records them.
     signal.signal(signal.SIGTERM, _exit_on_signal)
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
         signal.signal(signal.SIGHUP, _exit_on_signal)
@@ -108,19 +108,20 @@ def run_cluster(
     detach: bool,
     only_new: bool = False,
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
+    after_detach: Callable[[StopSignals], None] = lambda signals: None,
 ) -> int:
     """Start the cluster ``spec``; ``args`` has the options of ``add_lifetime_options``.
 
     ``request`` is what it was made from; ``started_at`` is when the command began.  In the
-    foreground, ``after_up`` is called when the cluster is up; it must not block.
+    foreground, ``after_up`` is called when the cluster is up; it must not block.  Otherwise,
+    ``after_detach`` is called then, while signals are still recorded.
     """
     lifetime = begin(args)
     check_size(spec)
     directory = ClusterDirectory(spec.name)
     retention: RetentionPolicy | None = None
-    try:
-        # An aborted start leaves no lock and no directory.
-        with interrupts_deferred():
+    with StopSignals() as signals:
+        try:
             directory.lock()
             if only_new:
                 reject_existing(directory.path)
@@ -134,24 +135,34 @@ def run_cluster(
                 is_resumed=start is Start.RESUMED,
                 is_disposable=fresh and args.with_parent,
             )
-        if said:
-            # 'podwire start | head -1' has read enough, but wants the cluster.
-            with contextlib.suppress(BrokenPipeError):
-                print(said, flush=True)
-        with interrupts_deferred(), importing("podwire.emulator.cluster.launch"):
-            from podwire.emulator.cluster.launch import prepare
-
-        plan = prepare(spec, directory, request)
-        if retention.is_disposable:
-            plan = replace(plan, is_disposable=True)
-            (directory.path / DISPOSABLE).touch()
+            if said:
+                # 'podwire start | head -1' has read enough, but wants the cluster.
+                with contextlib.suppress(BrokenPipeError):
+                    print(said, flush=True)
+            plan = _prepare(spec, directory, request, retention)
+            signals.raise_if_received()
+        except BaseException:
+            # An aborted start leaves no lock and no directory.
+            if retention is not None:
+                give_up(directory, retention)
+            raise
+        code = run_plan(plan, directory, lifetime, retention, signals, started_at, after_up)
         if detach:
-            signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
-    except BaseException:
-        if retention is not None:
-            give_up(directory, retention)
-        raise
-    return run_plan(plan, directory, lifetime, retention, started_at, after_up)
+            after_detach(signals)
+        return code
+
+
+def _prepare(
+    spec: ClusterSpec, directory: ClusterDirectory, request: Request, retention: RetentionPolicy
+) -> ClusterPlan:
+    with importing("podwire.emulator.cluster.launch"):
+        from podwire.emulator.cluster.launch import prepare
+
+    plan = prepare(spec, directory, request)
+    if not retention.is_disposable:
+        return plan
+    (directory.path / DISPOSABLE).touch()
+    return replace(plan, is_disposable=True)
 
 
 def run_plan(
@@ -159,20 +170,28 @@ def run_plan(
     directory: ClusterDirectory,
     lifetime: Lifetime,
     retention: RetentionPolicy,
+    signals: StopSignals,
     started_at: float,
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
 ) -> int:
-    """Run the processes of a prepared directory; to detach, INTERRUPTS must be blocked."""
+    """Run the processes of a prepared directory, while ``signals`` is recording.
+
+    Ctrl-C raises KeyboardInterrupt during the start.  Later, it is the normal end of a cluster in
+    the foreground.
+    """
     from podwire.emulator.cluster.launch import supervise
     from podwire.emulator.map.feeds import with_feeds
 
     progress = Progress()
     if not retention.in_foreground:
-        return run_detached(plan, directory, lifetime, retention, progress, started_at)
+        return run_detached(plan, directory, lifetime, retention, signals, progress, started_at)
 
     going_down = threading.Event()
+    was_up = False
 
     def on_up(status: ClusterStatus) -> None:
+        nonlocal was_up
+        was_up = True
         progress.finish()
         print(next_steps(plan, lifetime, time.monotonic() - started_at))
         what = "the cluster" if plan.runs_servers else "this machine's part of the cluster"
@@ -193,6 +212,7 @@ def run_plan(
             on_down=going_down.set,
             lifetime=lifetime,
             retention=retention,
+            signals=signals,
             dashboard=with_feeds,
             private_descriptors=lifetime.descriptors(),
         )
@@ -202,6 +222,8 @@ def run_plan(
     print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
     if end.is_kept:
         print(how_to_go_on(directory.path))
+    if not was_up and signals.first == signal.SIGINT:
+        raise KeyboardInterrupt
     return 0
 
 

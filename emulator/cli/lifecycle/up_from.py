@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
     from podwire.emulator.reach.world.plan import World
 
 # The options that the plan depends on, with their fields in the cluster file.
@@ -69,6 +70,14 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
     def load_in_background(cluster: ClusterPlan) -> None:
         threading.Thread(target=load, args=(cluster,), daemon=True, name="up.from").start()
 
+    def load_detached(signals: StopSignals) -> None:
+        directory = ClusterDirectory(spec.name)
+        try:
+            signals.run(_load(world, directory.path / "kubeconfig"))
+        except BaseException:
+            end_cluster(directory)
+            raise
+
     spec = request.spec()
     code = run_cluster(
         request,
@@ -79,14 +88,8 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
         detach=args.detach,
         only_new=args.only_new or not args.fresh,
         after_up=load_in_background,
+        after_detach=load_detached,
     )
-    if args.detach:
-        directory = ClusterDirectory(spec.name)
-        try:
-            asyncio.run(_load(world, directory.path / "kubeconfig"))
-        except BaseException:
-            end_cluster(directory)
-            raise
     if failures:
         raise failures[0]
     return code

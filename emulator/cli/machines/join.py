@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import socket
@@ -75,10 +76,11 @@ def run(args: argparse.Namespace) -> int:
     # The first process of a container ignores the signals that it does not handle.
     signal.signal(signal.SIGTERM, _exit_immediately)
     from podwire.emulator.cli.lifecycle import launcher
-    from podwire.emulator.cli.lifecycle.background import INTERRUPTS, give_up
+    from podwire.emulator.cli.lifecycle.background import give_up
     from podwire.emulator.cluster.multihost.member import application
     from podwire.emulator.cluster.state.directory import ClusterDirectory
     from podwire.emulator.cluster.state.retention import RetentionPolicy
+    from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
 
     applicant = _applicant(args)
     offer = application.inquire(applicant)
@@ -87,6 +89,7 @@ def run(args: argparse.Namespace) -> int:
     lifetime = launcher.begin(args)
     directory = ClusterDirectory(offer.cluster)
     retention: RetentionPolicy | None = None
+    recording = contextlib.ExitStack()
     try:
         with interrupts_deferred():
             is_resumed, notice = application.open_directory(directory, applicant, offer)
@@ -99,15 +102,16 @@ def run(args: argparse.Namespace) -> int:
             raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
         launcher.check_size(plan.spec)
         _warn_about_options(args, offer, plan)
-        if args.detach:
-            signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
+        # Only now: a signal must interrupt the wait for the first machine.
+        signals = recording.enter_context(StopSignals())
     except BaseException:
         if retention is None:
             application.release_directory(directory)
         else:
             give_up(directory, retention)
         raise
-    return launcher.run_plan(plan, directory, lifetime, retention, started_at)
+    with recording:
+        return launcher.run_plan(plan, directory, lifetime, retention, signals, started_at)
 
 
 def _exit_immediately(number: int, frame: object) -> NoReturn:
