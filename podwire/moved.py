@@ -316,6 +316,7 @@ LATER: Final = (
     ("emulator.diagnosis.core.services.objects", "emulator.diagnosis.core.objects"),
     ("emulator.diagnosis.core.routing.obstacle", "emulator.diagnosis.core.obstacle"),
     ("emulator.diagnosis.core.datapath.places", "emulator.diagnosis.core.places"),
+    ("emulator.reach.inputs.syntax", "emulator.kube.manifests.reader"),
     ("emulator.diagnosis.core.routing.reach", "emulator.diagnosis.core.reach"),
     (
         "emulator.diagnosis.core.datapath.explain",

@@ -199,7 +199,7 @@ class _HostMachine:
         return edited
 
 
-async def _download(address: str) -> str:
+async def _download(address: str) -> bytes:
     """Return the manifest at a URL; raise UsageError."""
     data = bytearray()
     try:
@@ -221,7 +221,7 @@ async def _download(address: str) -> str:
                     raise UsageError(f'"{address}" is larger than {MAX_INPUT_BYTES >> 20} MiB')
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise UsageError(f'Get "{address}": {str(error) or "timed out"}') from None
-    return data.decode("utf-8", "replace")
+    return bytes(data)
 
 
 def _proxy_for(address: str) -> str | None:

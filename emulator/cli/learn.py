@@ -14,7 +14,7 @@ from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.learn import catalog, progress, text
-from podwire.emulator.learn.lesson import Lesson, parse
+from podwire.emulator.learn.lesson import Lesson, parse, parse_and_warn
 
 if TYPE_CHECKING:
     import argparse
@@ -82,7 +82,7 @@ def _list(cluster: str) -> int:
 
 def _start(cluster: str, name: str) -> int:
     source = catalog.read_source(name, _WORDS)
-    lesson = parse(source, name)
+    lesson = parse_and_warn(source, name)
     current = progress.load(cluster)
     if current is not None and not current.is_solved:
         show, stop = (text.learn_command(action, cluster) for action in ("show", "stop"))
@@ -177,7 +177,8 @@ def _verify(names: tuple[str, ...]) -> int:
     from podwire.emulator.learn.verification import verify
 
     code = 0
-    for name, lesson in [(name, parse(catalog.read_source(name), name)) for name in names]:
+    lessons = [parse_and_warn(catalog.read_source(name), name) for name in names]
+    for name, lesson in zip(names, lessons, strict=True):
         print(name, flush=True)
         try:
             verify(lesson, lambda line, status="ok": print(f"  {status:<6}{line}", flush=True))

@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
 from podwire.emulator.learn.probes import Probes
-from podwire.emulator.testing.objects import Objects, read_manifest
+from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -123,7 +123,7 @@ class Exercise:
 
     async def _perform(self, step: Step) -> None:
         if isinstance(step, Apply):
-            await Objects(self._api).apply(read_manifest(step.objects), "default")
+            await Objects(self._api).apply(step.objects, "default")
         elif isinstance(step, FaultStep):
             await self._change_faults(step)
         elif (done := await self._run(step)).exit_code:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -12,6 +13,7 @@ from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.fields import TOP, Fields, type_name
+from podwire.emulator.kube.manifests.collector import Collector
 from podwire.emulator.testing.schedule import Entry, read_timetable
 
 if TYPE_CHECKING:
@@ -118,6 +120,8 @@ class Lesson:
     # Each is a wrong repair, which the checks must reject.
     shortcuts: tuple[tuple[Step, ...], ...]
     explanation: str
+    # Where its manifests lose a value; each begins with the step.
+    warnings: tuple[str, ...] = ()
 
 
 def parse(text: str, file: str) -> Lesson:
@@ -131,6 +135,14 @@ def parse(text: str, file: str) -> Lesson:
         raise UsageError(f"{file}: {error}") from None
 
 
+def parse_and_warn(text: str, file: str) -> Lesson:
+    """Read a lesson as ``parse`` does, and print its warnings."""
+    lesson = parse(text, file)
+    for warning in lesson.warnings:
+        print(f"podwire: {file}: {warning}", file=sys.stderr)
+    return lesson
+
+
 def _lesson(document: dict[Any, Any]) -> Lesson:
     texts = ("title", "scenario", "concept", "question", "look", "explanation")
     lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts")
@@ -140,11 +152,14 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
     if settle_s > MAX_SETTLE_S:
         raise UsageError(f"settle: must be at most {MAX_SETTLE_S:g}s")
 
+    warnings: list[str] = []
+    manifests = Collector(warnings.append)
+
     def items(name: str, read: Callable[[object, str], T], optional: bool = False) -> tuple[T, ...]:
         return () if optional and name not in top else _list(top.get(name, None), name, read)
 
     def step(value: object, where: str) -> Step:
-        return _step(value, where, spec)
+        return _step(value, where, spec, manifests)
 
     return Lesson(
         title=" ".join(_required(top, "title").split()),
@@ -161,6 +176,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         solution=items("solution", step),
         shortcuts=items("shortcuts", lambda value, where: _list(value, where, step), optional=True),
         explanation=_required(top, "explanation"),
+        warnings=tuple(warnings),
     )
 
 
@@ -223,7 +239,7 @@ def _cluster(value: Any) -> tuple[str, ClusterSpec]:
     return text, spec
 
 
-def _step(value: object, where: str, spec: ClusterSpec) -> Step:
+def _step(value: object, where: str, spec: ClusterSpec, manifests: Collector) -> Step:
     if isinstance(value, dict) and not SUBCOMMANDS.keys().isdisjoint(value):
         return _inject(value, where)
     fields = _fields(value, where, ("apply", *_COMMAND_FIELDS, *SUBCOMMANDS, "heal"))
@@ -239,11 +255,9 @@ def _step(value: object, where: str, spec: ClusterSpec) -> Step:
             raise UsageError(f"{where}.heal: expected 'all', one name, or the two sides of a link")
         return FaultStep(where, () if places == ("all",) else places)
     text = _required(fields, "apply")
-    try:
-        objects = tuple(each for each in load_yaml(text) if each is not None)
-    except UsageError as error:
-        raise UsageError(f"{where}.apply: {error}") from None
-    if not objects or not all(isinstance(each, dict) and "kind" in each for each in objects):
+    # Text without a colon has no mapping; most likely it is the name of a file.
+    objects = tuple(manifests.read(text, f"{where}.apply")) if ":" in text else ()
+    if not objects or not all("kind" in each for each in objects):
         raise UsageError(
             f"{where}.apply: expected Kubernetes objects, each with a kind; paste the manifest "
             "into an indented block after '|'"

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.files.textfile import read_bytes
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import json_object, status_error
+from podwire.emulator.kube.manifests.collector import Collector, objects_of
+from podwire.emulator.kube.manifests.decoding import SUFFIXES
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
     Kind,
     find,
@@ -27,7 +29,8 @@ if TYPE_CHECKING:
 Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
 DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-SUFFIXES: Final = (".json", ".yaml", ".yml")
+# What messages call a manifest that is not a file.
+_UNNAMED: Final = "the manifest"
 # As the owner of the fields that ``apply`` sets.
 FIELD_MANAGER: Final = "podwire"
 
@@ -35,40 +38,32 @@ FIELD_MANAGER: Final = "podwire"
 def read_manifest(manifest: Manifest) -> list[Object]:
     """The objects of a file, a directory, a text of several lines or in braces, or of mappings.
 
-    Raises UsageError with the file's name.
+    Raises UsageError with the file's name.  A value that a text loses causes a RuntimeWarning.
     """
     if isinstance(manifest, Mapping):
-        return _objects(manifest, "the manifest")
-    if isinstance(manifest, str) and ("\n" in manifest or manifest.lstrip().startswith("{")):
-        return _parse(manifest, "the manifest")
-    if isinstance(manifest, str | os.PathLike):
-        path = Path(manifest)
-        files = (
-            sorted(each for each in path.iterdir() if each.suffix in SUFFIXES)
-            if path.is_dir()
-            else [path]
-        )
-        return [obj for file in files for obj in _parse(read_text_file(str(file)), str(file))]
-    return [obj for each in manifest for obj in _objects(each, "the manifest")]
+        return objects_of([manifest], _UNNAMED)
+    if not isinstance(manifest, str | os.PathLike):
+        return objects_of(manifest, _UNNAMED)
+    lost: list[str] = []
+    collector = Collector(lost.append)
+    if isinstance(manifest, str) and _is_text(manifest):
+        objects = collector.read(manifest, _UNNAMED)
+    else:
+        names = map(str, _files(Path(manifest)))
+        objects = [obj for name in names for obj in collector.read(read_bytes(name), name)]
+    for warning in lost:
+        warnings.warn(warning, RuntimeWarning, stacklevel=3)
+    return objects
 
 
-def _parse(text: str, where: str) -> list[Object]:
-    try:
-        documents = load_yaml(text)
-    except UsageError as error:
-        raise UsageError(f"{where}: {error}") from None
-    return [obj for document in documents for obj in _objects(document, where)]
+def _is_text(manifest: str) -> bool:
+    return "\n" in manifest or manifest.removeprefix("\ufeff").lstrip().startswith("{")
 
 
-def _objects(document: Any, where: str) -> list[Object]:
-    """The objects of a document, which may be a List or empty."""
-    if document is None:
-        return []
-    if not isinstance(document, Mapping):
-        raise UsageError(f"{where}: {document!r:.60} is not a Kubernetes object")
-    if document.get("kind") == "List":
-        return [each for item in document.get("items") or () for each in _objects(item, where)]
-    return [dict(document)]
+def _files(path: Path) -> list[Path]:
+    if not path.is_dir():
+        return [path]
+    return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
 
 
 class Objects:

@@ -57,7 +57,7 @@ def decode(data: bytes, media: str, schema: str, kind: str) -> Any:
             try:
                 check_structure(data, strict.MAX_VALUES)
                 loaded = yaml.load(data, FastLoader)
-            except (yaml.YAMLError, RecursionError) as error:
+            except (yaml.YAMLError, RecursionError, ValueError) as error:
                 raise bad_request(f"error converting YAML to JSON: {error}") from None
             return strict.load_json(json.dumps(loaded, default=str).encode())
         if media == JSON:

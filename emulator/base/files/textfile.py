@@ -7,7 +7,6 @@ a byte order mark, and with any line endings.
 from __future__ import annotations
 
 import json
-import re
 import sys
 from pathlib import Path
 from typing import Final
@@ -20,7 +19,7 @@ MAX_BYTES: Final = 64 * 1024 * 1024
 # The most common encoding after UTF-8.  It is only suggested, never assumed.
 _LIKELY_ENCODING: Final = "WINDOWS-1252"
 # Characters that are in no text, but appear when other data is decoded as UTF-16.
-_NOT_TEXT: Final = re.compile("[\0\ufffe\uffff]")
+_NOT_TEXT: Final = "\0\ufffe\uffff"
 # Characters of a word that an error message quotes.
 _MAX_WORD: Final = 30
 
@@ -30,6 +29,11 @@ def read_text_file(name: str) -> str:
 
     Raises UsageError with the file's name and how to correct it.
     """
+    return decode_text(read_bytes(name), name)
+
+
+def read_bytes(name: str) -> bytes:
+    """Return the content of a file, or of standard input for ``-``; raises UsageError."""
     try:
         if name == STDIN:
             data = sys.stdin.buffer.read(MAX_BYTES + 1) if sys.stdin else b""
@@ -40,7 +44,7 @@ def read_text_file(name: str) -> str:
         raise UsageError(f"{name}: {error.strerror or error}") from None
     if len(data) > MAX_BYTES:
         raise UsageError(f"{name}: more than {MAX_BYTES >> 20} MiB; is it the right file?")
-    return decode_text(data, name)
+    return data
 
 
 def decode_text(data: bytes, name: str, *, is_secret: bool = False) -> str:
@@ -61,8 +65,8 @@ def decode_text(data: bytes, name: str, *, is_secret: bool = False) -> str:
             f"{name}: not a text file, or damaged: it starts as {encoding.upper()}, but byte "
             f"{error.start + 1} is invalid ({error.reason})"
         ) from None
-    if (found := _NOT_TEXT.search(text)) is not None:
-        line = text.count("\n", 0, found.start()) + 1
+    if found := [text.find(each) for each in _NOT_TEXT if each in text]:
+        line = text.count("\n", 0, min(found)) + 1
         raise UsageError(f"{name}: not a text file (line {line} contains binary data)")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 

@@ -1,10 +1,9 @@
-"""YAML loaders that read plain values as kubectl does, with limits for aliases and depth.
+"""YAML loaders that read plain values as kubectl does, for files other than manifests.
 
 PyYAML reads ``2024-05-01`` as a date, ``22:22`` as 1342 and ``1e3`` as a string, and rejects ``=``.
 go-yaml, which Kubernetes' tools use, reads a string, a string, a number and a string.
 
-A few lines of nested aliases can expand to gigabytes.  PyYAML loads most of them quickly, because
-all aliases of an anchor share one object, but traversing or copying the document is slow.
+The loaders have no limits: call ``check_structure`` first.
 """
 
 from __future__ import annotations
@@ -14,13 +13,15 @@ from typing import Any, ClassVar, Final
 
 import yaml
 
-# Values that aliases may add to a document.  go-yaml, which the API server and kubectl use, allows
-# 400,000 with about as many aliases, and fewer in larger documents.
-MAX_ALIASED_VALUES: Final = 100_000
-# Lists and mappings in each other.  Real files have up to 40; both parsers are recursive.
-MAX_DEPTH: Final = 200
-# libyaml's parser is ten times as fast, where PyYAML was built with it.
-_FAST: Final[type[yaml.SafeLoader]] = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+from podwire.emulator.base.files.textfile import MAX_BYTES
+from podwire.emulator.base.files.yaml_limits import (
+    FAST_PARSER,
+    MAX_ALIASED_BYTES,
+    MAX_ALIASED_VALUES,
+    Budget,
+    LimitError,
+    limited_events,
+)
 
 # (tag, what a plain value of it looks like, how it may begin); the first that fits counts.
 _PLAIN: Final = (
@@ -45,46 +46,32 @@ _PLAIN: Final = (
 )
 
 
-def check_structure(text: str | bytes, max_values: int | None = None) -> None:
-    """Raise ConstructorError if values nest too deeply or are too many; takes little memory.
+def check_structure(text: str | bytes, max_values: int, parser: Any = FAST_PARSER) -> None:
+    """Raise YAMLError if a text is invalid, or LimitError if it is too large; in little memory.
 
-    Other errors are left to the loader.
+    ``max_values`` limits the values that are written out, for each of which PyYAML builds a node.
     """
-    depth = values = 0
-    try:
-        for event in yaml.parse(text, _FAST):
-            if isinstance(event, yaml.CollectionStartEvent):
-                depth += 1
-            elif isinstance(event, yaml.CollectionEndEvent):
-                depth -= 1
-                continue
-            values += 1
-            if depth > MAX_DEPTH:
-                raise _error("nested too deeply", event)
-            if max_values is not None and values > max_values:
-                raise _error(f"more than {max_values} values; is it the right file?", event)
-    except yaml.constructor.ConstructorError:
-        raise
-    except yaml.YAMLError:
-        return
+    advice = "is it the right file?"
+    budget = Budget(
+        max_objects=max_values,
+        max_values=max_values + MAX_ALIASED_VALUES,
+        max_bytes=MAX_BYTES + MAX_ALIASED_BYTES,
+        advice=advice,
+    )
+    written = 0
+    for event in limited_events(text, budget, parser=parser):
+        if isinstance(event, yaml.DocumentStartEvent):
+            budget.restart_object()
+        if not isinstance(event, yaml.CollectionEndEvent):
+            written += 1
+        if written > max_values:
+            raise LimitError(f"more than {max_values} values; {advice}", event.start_mark)
 
 
-class _Limited(yaml.constructor.SafeConstructor):
-    """Raises ConstructorError if a value contains itself, or aliases add too many values."""
+class _GoScalars(yaml.constructor.SafeConstructor):
+    """Resolves plain values by the rules of ``_PLAIN``."""
 
     yaml_implicit_resolvers: ClassVar[dict[str, list[tuple[str, re.Pattern[str]]]]] = {}
-
-    def construct_document(self, node: yaml.Node) -> Any:
-        """See SafeLoader."""
-        document = super().construct_document(node)
-        _check_aliases(document)
-        return document
-
-    def flatten_mapping(self, node: yaml.MappingNode) -> None:
-        """Insert what ``<<: *name`` merges; with its duplicates, so it can multiply, too."""
-        super().flatten_mapping(node)
-        if len(node.value) > MAX_ALIASED_VALUES:
-            raise _error("document contains excessive aliasing")
 
 
 def _number(loader: Any, node: yaml.ScalarNode) -> float:
@@ -92,18 +79,18 @@ def _number(loader: Any, node: yaml.ScalarNode) -> float:
     return int(value) if value.is_integer() else value
 
 
-_Limited.add_constructor("tag:yaml.org,2002:float", _number)
+_GoScalars.add_constructor("tag:yaml.org,2002:float", _number)
 for _name, _pattern, _starts in _PLAIN:
     for _start in _starts:
         _rule = (f"tag:yaml.org,2002:{_name}", re.compile(rf"(?:{_pattern})\Z"))
-        _Limited.yaml_implicit_resolvers.setdefault(_start, []).append(_rule)
+        _GoScalars.yaml_implicit_resolvers.setdefault(_start, []).append(_rule)
 
 
 class RepeatedKeyError(yaml.constructor.ConstructorError):
     """A key occurs twice in a mapping."""
 
 
-class _Unique(_Limited):
+class _Unique(_GoScalars):
     """Also rejects a key that stands twice in a mapping, as kubectl does: one would be ignored."""
 
     _seen: set[int]
@@ -128,58 +115,17 @@ class _Unique(_Limited):
         super().flatten_mapping(node)
 
 
-class Loader(_Limited, yaml.SafeLoader):
+class Loader(_GoScalars, yaml.SafeLoader):
     """PyYAML's own parser, whose errors are more detailed."""
 
 
-class FastLoader(_Limited, _FAST):  # type: ignore[misc, valid-type]
-    """libyaml's parser, if there is one; call ``check_structure`` first."""
+class FastLoader(_GoScalars, FAST_PARSER):  # type: ignore[misc, valid-type]
+    """libyaml's parser, if there is one."""
 
 
 class UniqueLoader(_Unique, yaml.SafeLoader):
     """``Loader`` for what people write."""
 
 
-class FastUniqueLoader(_Unique, _FAST):  # type: ignore[misc, valid-type]
+class FastUniqueLoader(_Unique, FAST_PARSER):  # type: ignore[misc, valid-type]
     """``FastLoader`` for what people write."""
-
-
-def _error(problem: str, event: yaml.Event | None = None) -> yaml.constructor.ConstructorError:
-    mark: Any = None if event is None else event.start_mark
-    return yaml.constructor.ConstructorError(None, None, problem, mark)
-
-
-def _check_aliases(document: Any) -> None:
-    sizes: dict[int, int] = {}
-    distinct = _measure(document, sizes)
-    if sizes.get(id(document), 1) - distinct > MAX_ALIASED_VALUES:
-        raise _error("document contains excessive aliasing")
-
-
-def _measure(document: Any, sizes: dict[int, int]) -> int:
-    """Fill in the sizes of all containers, aliases expanded, and return the number of values."""
-    if not isinstance(document, dict | list):
-        return 1
-    distinct = 0
-    # Containers whose children are being measured; each comes off the stack a second time then.
-    begun: set[int] = set()
-    stack = [document]
-    while stack:
-        container = stack[-1]
-        key = id(container)
-        children = container.values() if isinstance(container, dict) else container
-        if key in sizes:
-            stack.pop()
-        elif key in begun:
-            stack.pop()
-            begun.remove(key)
-            distinct += 1 + sum(not isinstance(child, dict | list) for child in children)
-            sizes[key] = 1 + sum(sizes.get(id(child), 1) for child in children)
-        else:
-            begun.add(key)
-            for child in children:
-                if isinstance(child, dict | list):
-                    if id(child) in begun:
-                        raise _error("anchor value contains itself")
-                    stack.append(child)
-    return distinct

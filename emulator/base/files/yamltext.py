@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from typing import Any, Final
 
 import yaml
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yaml_limits import LimitError
 from podwire.emulator.base.files.yamlloader import (
     FastLoader,
     FastUniqueLoader,
@@ -33,10 +33,12 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
     """
     fast, loader = (FastLoader, Loader) if repeated_keys else (FastUniqueLoader, UniqueLoader)
     try:
-        check_structure(text, MAX_VALUES)
-        with contextlib.suppress(yaml.YAMLError):
-            return list(yaml.load_all(text, fast))
-        return list(yaml.load_all(text, loader))  # its errors are more detailed
+        try:
+            return _load(text, fast)
+        except LimitError:
+            raise
+        except yaml.YAMLError:
+            return _load(text, loader)  # its errors are more detailed
     except yaml.YAMLError as error:
         raise UsageError(_describe(error, text)) from None
     except RecursionError:
@@ -49,13 +51,17 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
 def repeated_key(text: str) -> str:
     """Where a mapping has a key twice, of whose values one would be ignored; "" if none has."""
     try:
-        check_structure(text, MAX_VALUES)
-        list(yaml.load_all(text, FastUniqueLoader))
+        _load(text, FastUniqueLoader)
     except RepeatedKeyError as error:
         return _describe(error, text)
     except (yaml.YAMLError, RecursionError, AttributeError, ValueError):
         pass  # load_yaml reports it
     return ""
+
+
+def _load(text: str, loader: Any) -> list[Any]:
+    check_structure(text, MAX_VALUES, loader)
+    return list(yaml.load_all(text, loader))
 
 
 def _describe(error: yaml.YAMLError, text: str) -> str:
@@ -70,12 +76,13 @@ def _describe(error: yaml.YAMLError, text: str) -> str:
         if mark is None:
             return problem
         line, column = mark.line, mark.column
-    return f"line {line + 1}, column {column + 1}: {problem}{likely_cause(text, line)}"
+    cause = "" if isinstance(error, LimitError) else likely_cause(text, line)
+    return f"line {line + 1}, column {column + 1}: {problem}{cause}"
 
 
 def likely_cause(text: str, last: int) -> str:
     """Return a hint if the error has one of the common causes that are easy to miss."""
-    lines = text.split("\n")[: last + 1]
+    lines = text.split("\n", last + 1)[: last + 1]
     line = lines[-1]
     if line.lstrip().startswith("```"):
         return "; this line is Markdown syntax, remove it"

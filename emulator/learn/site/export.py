@@ -17,7 +17,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.learn import catalog, text
-from podwire.emulator.learn.lesson import parse
+from podwire.emulator.learn.lesson import parse_and_warn
 from podwire.emulator.learn.site import bundle, npm
 from podwire.emulator.learn.site.directory import exported_files, install
 from podwire.emulator.learn.site.limitations import check_runs_in_browser
@@ -74,7 +74,7 @@ def _lessons(files: Sequence[str]) -> list[dict[str, object]]:
 
 
 def _entry(name: str, source: str, file: str) -> dict[str, object]:
-    lesson = parse(source, file)
+    lesson = parse_and_warn(source, file)
     if (network := load_spec(lesson.cluster).network.name) not in networks.NAMES:
         raise UsageError(
             f"{file}: cluster.network: {network} comes from another package, which the page does "

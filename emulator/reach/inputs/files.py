@@ -6,10 +6,11 @@ import json
 import re
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.textfile import STDIN, decode_text
+from podwire.emulator.base.files.textfile import STDIN
+from podwire.emulator.kube.manifests.decoding import SUFFIXES, decode_manifest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,14 +19,31 @@ if TYPE_CHECKING:
 MAX_FILE_BYTES: Final = 128 * 1024 * 1024
 # Entries of one input.  A dump has two for each pod; more suggest the wrong directory.
 MAX_FILES: Final = 100_000
-# What kubectl reads in a directory.
-_SUFFIXES: Final = (".yaml", ".yml", ".json")
 # The logs in the standard output of ``kubectl cluster-info dump``, and its last line.
 _LOGS: Final = re.compile(
     r"^==== START (logs for [^\r\n]*).*?(?:==== END \1|\Z)|^Cluster info dumped to [^\r\n]*",
     re.DOTALL | re.MULTILINE,
 )
+_LOGS_START: Final = "\n==== START logs for "
+_API_VERSION: Final = re.compile(r"""apiVersion["']? *: *["']?\w""")
 _MANIFEST: Final = re.compile(r"""^[^#\n]*\bapiVersion["']? *:|^kind *:|^ *\{\{""", re.MULTILINE)
+
+
+class File(NamedTuple):
+    """A file of an input; the text of other formats is empty."""
+
+    name: str
+    text: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+class FileLimitError(UsageError):
+    """A file is too large, or a directory has too many."""
+
+
+def has_api_version(text: str) -> bool:
+    """Return whether text that is too large to parse has an object, and not just its schema."""
+    return _API_VERSION.search(text) is not None
 
 
 def looks_like_manifest(text: str) -> bool:
@@ -38,20 +56,19 @@ def is_directory(source: str) -> bool:
     return source != STDIN and source != "" and Path(source).is_dir()
 
 
-def texts(source: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and text of each file, in sorted order; the text of other formats is empty."""
+def read(source: str) -> Iterator[File]:
+    """Yield each file, in sorted order."""
     if source == STDIN:
-        data = sys.stdin.buffer.read(MAX_FILE_BYTES + 1) if sys.stdin else b""
-        yield "<stdin>", _decode(data, "<stdin>")
+        yield _decode(sys.stdin.buffer.read(MAX_FILE_BYTES + 1) if sys.stdin else b"", "<stdin>")
         return
     try:
         if not is_directory(source):
-            yield source, "" if source.lower().endswith(".md") else _read(source)
+            yield File(source) if source.lower().endswith(".md") else _read(source)
             return
         for path in _walk(Path(source)):
             # Opening a pipe would block.  A broken link is reported by the attempt to read it.
-            is_read = path.suffix.lower() in _SUFFIXES and (path.is_file() or not path.exists())
-            yield str(path), _read(str(path)) if is_read else ""
+            is_read = path.suffix.lower() in SUFFIXES and (path.is_file() or not path.exists())
+            yield _read(str(path)) if is_read else File(str(path))
     except OSError as error:
         raise UsageError(f"{error.filename or source}: {error.strerror}") from None
 
@@ -62,7 +79,7 @@ def _walk(top: Path) -> list[Path]:
     pending = [top]
     while pending:
         if len(found) + len(seen) + len(pending) > MAX_FILES:
-            raise UsageError(f"{top}: more than {MAX_FILES} files; is it the right directory?")
+            raise FileLimitError(f"{top}: more than {MAX_FILES} files; is it the right directory?")
         path = pending.pop()
         if not path.is_dir():
             found.append(path)
@@ -72,24 +89,32 @@ def _walk(top: Path) -> list[Path]:
     return found
 
 
-def _read(name: str) -> str:
+def _read(name: str) -> File:
     with open(name, "rb") as file:
         return _decode(file.read(MAX_FILE_BYTES + 1), name)
 
 
-def _decode(data: bytes, name: str) -> str:
+def _decode(data: bytes, name: str) -> File:
     if len(data) > MAX_FILE_BYTES:
-        raise UsageError(
+        raise FileLimitError(
             f"{name}: more than {MAX_FILE_BYTES >> 20} MiB; export fewer namespaces, without logs"
         )
-    rough = data.decode(json.detect_encoding(data), "replace")
-    if "\n==== START logs for " in rough:
-        # Logs may contain any bytes.  Their lines stay, so that line numbers are right.
-        data = _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), rough).encode()
+    encoding = json.detect_encoding(data)
+    # Only UTF-8 can be searched without a decoded copy.
+    if not encoding.startswith("utf-8") or _LOGS_START.encode() in data:
+        data = _without_logs(data, encoding)
+    warnings: list[str] = []
     try:
-        # Files that were concatenated keep their byte order marks.
-        return decode_text(data, name, is_secret=True).replace("\n\ufeff", "\n")
+        return File(name, decode_manifest(data, name, warnings.append), tuple(warnings))
     except UsageError:
-        if looks_like_manifest(rough):
+        if looks_like_manifest(data.decode(encoding, "replace")):
             raise
-        return ""
+        return File(name)
+
+
+def _without_logs(data: bytes, encoding: str) -> bytes:
+    """Remove logs, which may contain any bytes.  Their lines stay, so line numbers are right."""
+    rough = data.decode(encoding, "replace")
+    if _LOGS_START not in rough:
+        return data
+    return _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), rough).encode()

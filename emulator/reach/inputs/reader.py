@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 from collections import Counter
@@ -14,24 +15,30 @@ from podwire.emulator.base.files.textfile import STDIN
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.text.typos import is_typo
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
-from podwire.emulator.reach.inputs import files, foreign, kinds
+from podwire.emulator.kube.manifests.cursor import ManifestError, TooLargeError
+from podwire.emulator.kube.manifests.field_lines import line_of
+from podwire.emulator.kube.manifests.reader import TEMPLATE_HINT, Entry, Reader
+from podwire.emulator.reach.inputs import capacity, files, foreign, kinds
 from podwire.emulator.reach.inputs.model import Document, Inputs, Unenforced, group_of
-from podwire.emulator.reach.inputs.syntax import Parsed, Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
     Source = str | os.PathLike[str] | Mapping[str, Any]
 
-# The objects of all inputs, of any kind.  Kubernetes supports 150,000 pods in a cluster.
-MAX_OBJECTS: Final = 200_000
 # Errors that are printed, and the characters of each; the others are counted.
 MAX_ERRORS: Final = 20
 MAX_ERROR_LENGTH: Final = 700
+# Reading stops after so many errors.
+MAX_COUNTED_ERRORS: Final = 1000
 _HEADER: Final = {"apiVersion": str, "kind": str, "metadata": dict}
 _HOOK: Final = ("metadata", "annotations", "helm.sh/hook")
+
+
+class _StopReadingError(Exception):
+    """The input exceeds a limit, so there is no use in reading the rest."""
 
 
 class _Entry(NamedTuple):
@@ -50,6 +57,8 @@ def read(sources: Sequence[Source], *, namespace: str = "default") -> Inputs:
     for number, source in enumerate(sources, 1):
         try:
             reader.read_source(source, number)
+        except (_StopReadingError, files.FileLimitError) as error:
+            raise reader.failure(str(error)) from None
         except UsageError as error:
             reader.report(str(error))
     return reader.finish()
@@ -66,24 +75,37 @@ class _Reader:
         self._warnings: list[str] = []
         self._errors: list[str] = []
         self._error_count = self._objects = 0
+        self._budget = capacity.new_budget()
+        self._census = capacity.Census()
 
     def report(self, error: str) -> None:
         self._error_count += 1
         if len(self._errors) < MAX_ERRORS:
             self._errors.append(printable(error[:MAX_ERROR_LENGTH]))
 
+    def failure(self, reason_to_stop: str = "") -> UsageError:
+        """Return the errors so far as one exception."""
+        lines = list(self._errors)
+        if self._error_count > MAX_ERRORS:
+            lines.append(f"and {self._error_count - MAX_ERRORS} more errors")
+        if reason_to_stop:
+            lines.append(printable(reason_to_stop))
+        if self._errors and any("kustomization.y" in name for name in self._skipped_files):
+            lines.append("to apply patches: kubectl kustomize DIR | podwire reach -")
+        return UsageError("\n".join(lines))
+
     def read_source(self, source: Source, number: int) -> None:
         before = self._objects, self._error_count
         if isinstance(source, Mapping):
             label, needs_objects = f"<object {number}>", True
-            self._read_file(label, _as_json(source, label))
+            self._read_file(files.File(label, _as_json(source, label)))
         else:
             path = os.fspath(source)
             label = "standard input" if path == STDIN else path
             # A single file may be one of many that a shell pattern has matched.
             needs_objects = path == STDIN or files.is_directory(path)
-            for name, text in files.texts(path):
-                self._read_file(name, text)
+            for file in files.read(path):
+                self._read_file(file)
         self._entries |= self._of_source
         self._of_source = {}
         if needs_objects and before == (self._objects, self._error_count):
@@ -100,11 +122,7 @@ class _Reader:
                 if (kind, namespace_of(each.written), name) not in present:
                     self.report(f"{title}: this is generated from the {kind} {name}; add that one")
         if self._errors:
-            if self._error_count > MAX_ERRORS:
-                self._errors.append(f"and {self._error_count - MAX_ERRORS} more errors")
-            if any("kustomization.y" in name for name in self._skipped_files):
-                self._errors.append("to apply patches: kubectl kustomize DIR | podwire reach -")
-            raise UsageError("\n".join(self._errors))
+            raise self.failure()
         documents = [Document(e.reading.object, e.origin) for e in entries if e.reading.object]
         if not documents:
             raise UsageError("the input has no workload, Service or policy that Podwire can use")
@@ -116,31 +134,60 @@ class _Reader:
             tuple(map(printable, self._warnings)),
         )
 
-    def _read_file(self, name: str, text: str) -> None:
+    def _read_file(self, file: files.File) -> None:
+        """Read a file, or skip it if it is not a manifest; then it counts toward no limit."""
+        name, budget = file.name, copy.copy(self._budget)
+        reader = Reader(file.text, budget)
+        objects_before = self._objects
         try:
-            parsed = Parsed(name, text)
-        except UsageError as error:
-            if files.looks_like_manifest(text):
-                self.report(str(error))
-            else:
-                self._skipped_files.append(name)
-            return
-        if not any(_is_manifest(value) for value, _ in parsed.documents):
+            is_manifest = self._read_entries(name, reader)
+        except ManifestError as error:
+            is_too_large = isinstance(error, TooLargeError)
+            looks_like = files.has_api_version if is_too_large else files.looks_like_manifest
+            is_manifest = self._objects > objects_before or looks_like(reader.text)
+            message = f"{name}:{error.place.line}: {error.problem}"
+            if is_manifest and is_too_large:
+                raise _StopReadingError(message) from None
+            if is_manifest:
+                self.report(message.replace(TEMPLATE_HINT, f"{TEMPLATE_HINT} | podwire reach -"))
+        if not is_manifest:
             self._skipped_files.append(name)
             return
-        for document, start in parsed.documents:
-            for value, place in _flatten(parsed, document, start, {}):
-                self._objects += 1
-                if self._objects > MAX_OBJECTS:
-                    raise UsageError(f"{name}: more than {MAX_OBJECTS} objects; export fewer")
-                try:
-                    problems = _header_problems(value) or self._add(value, f"{name}:{place.line}")
-                except RecursionError:
-                    problems = ["nested too deeply"]
-                for problem in problems:
-                    field = problem.partition(": ")[0] if self._error_count < MAX_ERRORS else ""
-                    line = parsed.line_of(place, field) if field else place.line
-                    self.report(f"{name}:{line}: {_title(value)}: {problem}")
+        self._budget = budget
+        self._warnings += file.warnings
+        self._warnings += [f"{name}:{place.line}: {text}" for place, text in reader.warnings.found]
+
+    def _read_entries(self, name: str, reader: Reader) -> bool:
+        """Check and store a file's objects; return whether it is a manifest."""
+        # What comes before the first object is an error only in a manifest.
+        pending: list[Entry] = []
+        is_manifest = False
+        for entry in reader.entries():
+            pending.append(entry)
+            is_manifest = is_manifest or _is_manifest(entry.value)
+            if is_manifest:
+                self._check_all(name, reader, pending)
+                pending.clear()
+        if reader.has_lists:
+            self._check_all(name, reader, pending)
+        return is_manifest or reader.has_lists
+
+    def _check_all(self, name: str, reader: Reader, entries: Sequence[Entry]) -> None:
+        for value, place in entries:
+            self._objects += 1
+            origin = f"{name}:{place.line}"
+            try:
+                problems = _header_problems(value) or self._add(value, origin)
+            except RecursionError:
+                problems = ["nested too deeply"]
+            for problem in problems:
+                field = problem.partition(": ")[0] if self._error_count < MAX_ERRORS else ""
+                line = line_of(reader.text, place, field) if field else place.line
+                self.report(f"{name}:{line}: {_title(value)}: {problem}")
+            if self._error_count > MAX_COUNTED_ERRORS:
+                raise _StopReadingError(f"{origin}: stopped reading; correct these errors first")
+            if excess := self._census.excess():
+                raise _StopReadingError(f"{origin}: {excess}")
 
     def _add(self, written: Object, origin: str) -> Sequence[str]:
         """Validate and store or skip an object; return its problems."""
@@ -190,6 +237,8 @@ class _Reader:
                     f"same name in {earlier.origin}"
                 )
         self._of_source[key] = entry
+        if entry.reading.object:
+            self._census.add(key, entry.reading.object)
 
 
 def _as_json(obj: Mapping[str, Any], label: str) -> str:
@@ -200,9 +249,7 @@ def _as_json(obj: Mapping[str, Any], label: str) -> str:
 
 
 def _is_manifest(value: Any) -> bool:
-    """Return whether a document has enough of an object's outline, even if a part is wrong."""
-    if isinstance(value, list):
-        return any(_is_manifest(each) for each in value if isinstance(each, dict))
+    """Return whether a value has enough of an object's outline, even if a part is wrong."""
     if not isinstance(value, dict):
         return False
     keys = {key.lower() for key in value}
@@ -210,21 +257,6 @@ def _is_manifest(value: Any) -> bool:
     body = bool(dig(value, "metadata", "name")) + bool(keys & {"spec", "items"})
     is_known = (str(value.get("apiVersion")), str(value.get("kind"))) in kinds.known_kinds()
     return is_known or (body > 0 and header + body > 1)
-
-
-def _flatten(
-    parsed: Parsed, value: Any, place: Place, inherited: Object
-) -> Iterator[tuple[Any, Place]]:
-    """Yield the objects of a document, which may be a list of them."""
-    if isinstance(value, list):
-        for item in value:
-            yield from _flatten(parsed, item, parsed.places.get(id(item), place), inherited)
-    elif isinstance(value, dict) and "items" in value and not dig(value, "metadata", "name"):
-        kind = str(value.get("kind") or "").removesuffix("List")
-        of_items = {"apiVersion": value.get("apiVersion"), "kind": kind} if kind else {}
-        yield from _flatten(parsed, value["items"], place, of_items)
-    elif value not in (None, {}):
-        yield inherited | value if isinstance(value, dict) else value, place
 
 
 def _header_problems(value: Any) -> list[str]:

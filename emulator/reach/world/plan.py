@@ -25,6 +25,7 @@ from podwire.emulator.kube.client.meta import (
 )
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.reach.core.ends import WORKLOAD
+from podwire.emulator.reach.inputs.capacity import MAX_PODS, MAX_WORKLOADS
 from podwire.emulator.reach.inputs.model import group_of
 from podwire.emulator.reach.world.addresses import named_in
 from podwire.emulator.reach.world.cluster_file import Site, cluster_ip
@@ -60,9 +61,6 @@ if TYPE_CHECKING:
 
     Annotate = Callable[[Mapping[str, str], int | None], dict[str, str]]
 
-# All nodes and pods run in one process, and each node follows every pod.
-MAX_WORKLOADS: Final = 2000
-MAX_PODS: Final = 6000
 # How many names an assumption lists.
 MAX_NAMES: Final = 3
 _POLICY_GROUPS: Final = ("networking.k8s.io", "policy.networking.k8s.io")

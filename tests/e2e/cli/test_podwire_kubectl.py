@@ -151,6 +151,17 @@ def test_the_built_in_one_reads_local_files_and_urls(
     assert out == "".join(f"configmap/{name} created\n" for name in ("local", "served", "piped"))
 
 
+def test_the_built_in_one_reads_a_stream_of_typed_lists_in_utf16(
+    cluster: Podwire, tmp_path: Path
+) -> None:
+    item = '{"metadata": {"name": "lost", "name": "%s"}}'
+    typed = '{"apiVersion": "v1", "kind": "ConfigMapList", "items": [' + item + "]}\r\n"
+    (tmp_path / "maps.json").write_text(typed % "one" + typed % "two", "utf-16")
+    done = kubectl(cluster, "--builtin", "apply", "-f", str(tmp_path))
+    assert done.out == "configmap/one created\nconfigmap/two created\n"
+    assert done.err.count('the key "name" has two different values') == 2
+
+
 def test_the_built_in_one_reports_what_it_lacks(cluster: Podwire) -> None:
     done = kubectl(cluster, "--builtin", "top", "nodes", check=False)
     assert done.code == 1

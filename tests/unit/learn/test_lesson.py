@@ -10,7 +10,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
 from podwire.emulator.learn import catalog, text
-from podwire.emulator.learn.lesson import parse
+from podwire.emulator.learn.lesson import Apply, parse, parse_and_warn
 from podwire.emulator.learn.progress import Progress
 from tests.support.lessons import EXAMPLE, PAGE, example_with
 
@@ -36,6 +36,22 @@ def test_every_built_in_lesson_is_listed_and_documented() -> None:
     for name in catalog.NAMES:
         lesson = parse(catalog.read_source(name), name)
         assert f"| `{name}` | {lesson.title} |" in PAGE.read_text()
+
+
+def test_manifests_are_read_as_by_kubectl(capsys: pytest.CaptureFixture[str]) -> None:
+    typed = '{"apiVersion": "v1", "kind": "PodList", "items": [{"metadata": {}, "a": 1, "a": 2}]}'
+    lesson = parse_and_warn(example_with(setup=[{"apply": typed * 2}]), "mine.yaml")
+    (step,) = lesson.setup
+    assert isinstance(step, Apply)
+    assert step.objects == ({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "a": 2},) * 2
+    warning = 'podwire: mine.yaml: setup[0].apply: line 1, column 81: the key "a" has two different'
+    assert capsys.readouterr().err.startswith(warning)
+
+
+def test_the_manifests_of_all_steps_have_a_common_limit() -> None:
+    step = {"apply": f"kind: Pod\na: &a {'x' * 100_000}\nb: [{'*a,' * 160}]"}
+    with pytest.raises(UsageError, match=r"^mine: setup\[4\].apply: line 3, .*more than 64 MiB"):
+        parse(example_with(setup=[step] * 5), "mine")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

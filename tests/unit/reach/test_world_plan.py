@@ -15,8 +15,9 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.reach.core.ends import WORKLOAD
+from podwire.emulator.reach.inputs.capacity import MAX_WORKLOADS
 from podwire.emulator.reach.inputs.model import Document, Inputs
-from podwire.emulator.reach.world.plan import MAX_WORKLOADS, World, plan
+from podwire.emulator.reach.world.plan import World, plan
 from tests.support.dumps import (
     Object,
     api_server,

@@ -41,8 +41,12 @@ def test_copies_below_the_limit_are_made() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("text", [MULTIPLYING, MULTIPLYING_MERGES])
-def test_aliases_of_aliases_are_rejected_wherever_yaml_is_read(text: str) -> None:
+@pytest.mark.parametrize(
+    "text",
+    [MULTIPLYING, MULTIPLYING_MERGES, f"a: &a {'x' * 100_000}\nb: [{'*a,' * 200}]"],
+    ids=["lists", "merges", "long text"],
+)
+def test_excessive_aliases_are_rejected_wherever_yaml_is_read(text: str) -> None:
     with pytest.raises(StatusError, match="document contains excessive aliasing"):
         decode(text.encode(), YAML, "", "ConfigMap")
     with pytest.raises(UsageError, match="document contains excessive aliasing"):

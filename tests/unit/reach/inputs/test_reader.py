@@ -14,7 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.reach.inputs import files, reader, syntax
+from podwire.emulator.base.files import yaml_limits
+from podwire.emulator.reach.inputs import capacity, files, reader
 from podwire.emulator.reach.inputs.reader import read
 
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ apiVersion: v1
 kind: List
 items:
 - &first {apiVersion: v1, kind: ServiceAccount, metadata: &meta {name: a, labels: {k: v}}}
-- {kind: Namespace, <<: *first}
+- {<<: *first, kind: Namespace}
 - {<<: [{metadata: {<<: *meta, name: b}}, *first]}
 """
     assert [(each["kind"], each["metadata"]) for each in objects(read_bytes(text))] == [
@@ -107,13 +108,15 @@ items:
     ]
 
 
-def test_a_repeated_key_is_an_error_only_if_a_value_is_lost() -> None:
-    assert objects(read_bytes(POD + "kind: Pod\n")) == objects(read_bytes(POD))
-    assert error_of(POD + "kind: ConfigMap\n") == (
-        "<stdin>:5: invalid YAML: the key kind has two different values; "
-        "is a line with --- missing?"
+def test_a_repeated_key_is_a_warning_only_if_a_value_is_lost() -> None:
+    same = read_bytes(POD + "kind: Pod\n")
+    assert (objects(same), same.warnings) == (objects(read_bytes(POD)), ())
+    found = read_bytes(POD + "metadata: {name: other}\n")
+    assert objects(found)[0]["metadata"]["name"] == "other"
+    assert found.warnings == (
+        '<stdin>:5: the key "metadata" has two different values, and the last one is used, as in '
+        "kubectl; is a line with --- missing?",
     )
-    assert error_of('{"apiVersion": "v1",\n"kind": "Pod",\n"kind": "Node"}').startswith("<stdin>:3")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
@@ -193,8 +196,9 @@ def test_helm_hooks_and_generated_names() -> None:
         (POD + "status:\n\tphase: Running\n", ":6: invalid YAML: found character"),
         (POD + "status: \x1b\n", ":5: YAML allows no control characters"),
         (POD.replace("spec:", "---\nspec:"), ":5: document: apiVersion: a string is required"),
-        (POD + "status: " + "[" * 300 + "]" * 300, "nested more than 200 levels"),
-        (POD + "status: &a [*a]", "alias without an earlier anchor"),
+        (POD + "status: " + "[" * 300 + "]" * 300, "nested too deeply (more than 200 levels)"),
+        (POD + "status: &a [*a]", "anchor value contains itself"),
+        (POD + "status: *a", "alias without an earlier anchor"),
         ('{"apiVersion": "v1", "kind": "List", "itmes": [{}]}', "List"),
     ],
 )
@@ -207,9 +211,10 @@ def test_a_broken_manifest_is_an_error(text: str, expected: str) -> None:
     [
         (files, "MAX_FILE_BYTES", "export fewer namespaces"),
         (files, "MAX_FILES", "more than 1 files"),
-        (syntax, "MAX_ALIASED_VALUES", "aliases expand to more than 1 values"),
-        (reader, "MAX_OBJECTS", "more than 1 objects"),
+        (yaml_limits, "MAX_ALIASED_VALUES", "aliases expand to more than 1 values"),
+        (capacity, "MAX_OBJECTS", "more than 1 objects"),
         (reader, "MAX_ERRORS", "\nand 1 more errors"),
+        (reader, "MAX_COUNTED_ERRORS", r"a.yaml:1: stopped reading; correct these errors first$"),
     ],
 )
 def test_limits(
@@ -222,7 +227,7 @@ def test_limits(
 
 
 @pytest.mark.parametrize(
-    "value", ["*hunter2", "'hunter2", "[hunter2", "hunter2: x", "@hunter2", "hunter2\xe9", "\\"]
+    "value", ["*hunter2", "'hunter2", "[hunter2", "hunter2: x", "@hunter2", "!!int hunter2", "\\"]
 )
 def test_secrets_are_neither_kept_nor_quoted(value: str) -> None:
     secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData:\n  password: "
@@ -231,6 +236,45 @@ def test_secrets_are_neither_kept_nor_quoted(value: str) -> None:
     assert found.skipped_kinds == {"Secret": 1}
     broken = f"{POD}{secret}{value}\n".replace("\\", '"hunter2\\q"')
     assert "hunter2" not in error_of(broken.encode("latin-1"))
+
+
+def test_bytes_that_are_not_utf8_cause_a_warning_that_quotes_nothing() -> None:
+    (warning,) = read_bytes(f"{POD}# hunter2\xe9\n".encode("latin-1")).warnings
+    assert warning.startswith("<stdin>: line 5, column 10: byte 0xE9 is not UTF-8")
+    assert "hunter2" not in warning
+
+
+@pytest.mark.parametrize(
+    ("limit", "sample", "what"),
+    [("MAX_PODS", "Pod", "pods"), ("MAX_WORKLOADS", "Deployment", "workloads")],
+)
+def test_reading_stops_at_the_first_object_that_the_cluster_cannot_run(
+    limit: str, sample: str, what: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    written = yaml.safe_load(POD) if sample == "Pod" else read(SAMPLES).of_kind(sample)[0]
+    for name in "abc":
+        text = json.dumps(written | {"metadata": {"name": name}})
+        # An object that is repeated counts once.
+        (tmp_path / f"{name}.json").write_text(f"{text}\n{text}")
+    (tmp_path / "d.yaml").write_text("apiVersion: [")
+    monkeypatch.setattr(capacity, limit, 2)
+    with pytest.raises(UsageError) as caught:
+        read([tmp_path])
+    assert str(caught.value) == (
+        f"{tmp_path}/c.json:1: the input has too many {what}, the limit is 2; pass fewer namespaces"
+    )
+
+
+def test_finished_pods_and_other_files_count_toward_no_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    done = [POD.replace("web", name) + "status: {phase: Succeeded}\n" for name in "ab"]
+    (tmp_path / "data.json").write_text(json.dumps(list(range(100))))
+    (tmp_path / "pods.yaml").write_text("---\n".join([*done, POD]))
+    monkeypatch.setattr(capacity, "MAX_PODS", 1)
+    monkeypatch.setattr(capacity, "MAX_OBJECTS", 3)
+    found = read([tmp_path])
+    assert (len(found.documents), found.skipped_files) == (3, (f"{tmp_path}/data.json",))
 
 
 def test_control_characters_are_escaped() -> None:

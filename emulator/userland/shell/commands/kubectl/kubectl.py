@@ -38,7 +38,7 @@ async def run_kubectl(
     ctx: Machine,
     words: list[str],
     *,
-    download: Callable[[str], Awaitable[str]],
+    download: Callable[[str], Awaitable[bytes]],
     host: Host | None = None,
 ) -> int:
     """Run one command; returns its exit status.  See ``Session`` for the options."""

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import posixpath
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.manifests.collector import Collector
+from podwire.emulator.kube.manifests.decoding import SUFFIXES
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
@@ -20,12 +21,12 @@ from podwire.emulator.userland.shell.input import MAX_INPUT_BYTES
 from podwire.emulator.userland.shell.names import ResolveError, resolve
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
     from podwire.emulator.userland.shell.context import ShellContext
-
-SUFFIXES: Final = (".json", ".yaml", ".yml")
 
 
 async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
@@ -33,27 +34,32 @@ async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
     if kube.args.text("selector") and kube.verb != "expose":
         raise UsageError("--selector with --filename is not emulated; use only one of them")
     kinds = await kube.kinds()
+    collector = new_collector(kube)
     found = []
     for name in kube.args.all("filename"):
-        for file, text in await _texts(kube, name):
+        async for file, data in _contents(kube, name):
             try:
-                documents = load_yaml(text)
+                objects = collector.read(data, file)
             except UsageError as error:
-                raise UsageError(f"error parsing {file}: {error}") from None
-            for document in documents:
-                for obj in _objects(document, file):
-                    kind = of_object(kinds, obj, file)
-                    if kind.resource.namespaced:
-                        _set_namespace(kube, obj)
-                    found.append((kind, obj, file))
+                raise UsageError(f"error parsing {error}") from None
+            for obj in objects:
+                kind = of_object(kinds, obj, file)
+                if kind.resource.namespaced:
+                    _set_namespace(kube, obj)
+                found.append((kind, obj, file))
     if not found:
         raise UsageError("no objects passed to " + kube.verb)
     return found
 
 
+def new_collector(kube: Session) -> Collector:
+    """Return a reader of manifests that prints its warnings."""
+    return Collector(lambda warning: kube.ctx.err(f"Warning: {warning}\n"))
+
+
 def _set_namespace(kube: Session, obj: Object) -> None:
     """Put an object in the namespace of the command; UsageError if it belongs in another."""
-    metadata = obj.setdefault("metadata", {})
+    metadata = obj["metadata"] = obj.get("metadata") or {}
     requested, own = kube.args.text("namespace"), metadata.get("namespace")
     if requested and own and requested != own:
         raise UsageError(
@@ -63,49 +69,47 @@ def _set_namespace(kube: Session, obj: Object) -> None:
     metadata["namespace"] = str(own or requested or kube.namespace)
 
 
-def _objects(document: Any, file: str) -> list[Object]:
-    """The objects of a document, which may be a List."""
-    if document is None:
-        return []
-    if not isinstance(document, dict):
-        raise UsageError(f"error parsing {file}: not a Kubernetes object")
-    if document.get("kind") == "List":
-        return [each for item in document.get("items") or () for each in _objects(item, file)]
-    if not isinstance(document.get("metadata") or {}, dict):
-        raise UsageError(f"error parsing {file}: metadata must be a mapping")
-    return [document]
-
-
-async def _texts(kube: Session, name: str) -> list[tuple[str, str]]:
+async def _contents(kube: Session, name: str) -> AsyncIterator[tuple[str, bytes]]:
+    """Yield the name and content of each file, which is read only when it is needed."""
     ctx = kube.ctx
     if name == "-":
-        data = b""
+        data = bytearray()
         while chunk := await ctx.read():
             data += chunk
-            if len(data) > MAX_INPUT_BYTES:
-                raise UsageError(f"the input has more than {MAX_INPUT_BYTES >> 20} MiB")
-        return [("STDIN", data.decode("utf-8", "replace"))]
-    if name.startswith(("http://", "https://")):
-        return [(name, await kube.download(name))]
-    path = ctx.path(name)
-    if not ctx.files.exists(path):
+            _check_size(data, "STDIN")
+        yield "STDIN", bytes(data)
+    elif name.startswith(("http://", "https://")):
+        yield name, await kube.download(name)
+    elif not ctx.files.exists(ctx.path(name)):
         raise UsageError(f'the path "{name}" does not exist')
-    if not ctx.files.is_dir(path):
-        return [(name, ctx.files.read(path).decode("utf-8", "replace"))]
-    texts = []
-    for entry in ctx.files.listdir(path):
-        inner = posixpath.join(name, entry)
-        if ctx.files.is_dir(ctx.path(inner)):
-            if kube.args.on("recursive"):
-                texts += await _texts(kube, inner)
-        elif entry.endswith(SUFFIXES):
-            texts.append((inner, ctx.files.read(ctx.path(inner)).decode("utf-8", "replace")))
-    if not texts:
+    elif not ctx.files.is_dir(ctx.path(name)):
+        yield name, ctx.files.read(ctx.path(name))
+    elif files := list(_manifests_in(kube, name)):
+        for file in files:
+            yield file, ctx.files.read(ctx.path(file))
+    else:
         raise UsageError(f"error reading [{name}]: recognized file extensions are {SUFFIXES}")
-    return texts
 
 
-async def download_in_cluster(ctx: ShellContext, address: str) -> str:
+def _manifests_in(kube: Session, directory: str) -> Iterator[str]:
+    ctx = kube.ctx
+    for entry in ctx.files.listdir(ctx.path(directory)):
+        name = posixpath.join(directory, entry)
+        if ctx.files.is_dir(ctx.path(name)):
+            if kube.args.on("recursive"):
+                yield from _manifests_in(kube, name)
+        elif entry.endswith(SUFFIXES):
+            yield name
+
+
+def _check_size(data: bytearray, name: str) -> None:
+    if len(data) > MAX_INPUT_BYTES:
+        raise UsageError(
+            f"{name} has more than {MAX_INPUT_BYTES >> 20} MiB; apply fewer objects at a time"
+        )
+
+
+async def download_in_cluster(ctx: ShellContext, address: str) -> bytes:
     """A manifest of a server in the cluster; raises UsageError."""
     try:
         url = Url.parse(address)
@@ -124,7 +128,10 @@ async def download_in_cluster(ctx: ShellContext, address: str) -> str:
             await exchange.connect()
             await exchange.send("GET", url.target, [("Host", url.authority)], version="1.0")
             head = await exchange.head()
-            data = b"".join([part async for part in exchange.body("GET", head)])
+            data = bytearray()
+            async for part in exchange.body("GET", head):
+                data += part
+                _check_size(data, address)
     except (OSError, EmptyReplyError, BadReplyError, ShortBodyError) as error:
         raise UsageError(f'Get "{address}": {error}') from None
     if head.status != HTTPStatus.OK:
@@ -132,4 +139,4 @@ async def download_in_cluster(ctx: ShellContext, address: str) -> str:
             f'unable to read URL "{address}", server reported {head.status} {head.reason}, '
             f"status code={head.status}"
         )
-    return data.decode("utf-8", "replace")
+    return bytes(data)

@@ -46,7 +46,7 @@ class Session:
         verb: str,
         args: Arguments,
         *,
-        download: Callable[[str], Awaitable[str]],
+        download: Callable[[str], Awaitable[bytes]],
         host: Host | None,
     ) -> None:
         """``download`` returns the manifest at a URL; ``host`` is None on emulated machines."""

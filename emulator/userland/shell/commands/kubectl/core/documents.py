@@ -8,15 +8,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
+from podwire.emulator.kube.manifests.scalars import plain_scalar
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
 
-# What Go reads as a number or an old boolean, and Python's YAML does not.
-_LOOKS_OTHER: Final = re.compile(
-    r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|0o[0-7]+|[yYnN]"
-)
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
 # Longer lines were folded until about 2020.
 OLD_WIDTH: Final = 80
@@ -43,7 +41,7 @@ def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
         return dumper.represent_scalar("tag:yaml.org,2002:timestamp", text)
     resolve: Callable[..., str] = dumper.resolve
     seems = resolve(yaml.ScalarNode, text, (True, False))
-    is_other = seems != tag or _LOOKS_OTHER.fullmatch(text) is not None
+    is_other = seems != tag or not isinstance(plain_scalar(text), str)
     return dumper.represent_scalar(tag, text, style='"' if is_other else None)
 
 

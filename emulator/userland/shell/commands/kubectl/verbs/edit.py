@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.userland.shell.commands.kubectl.core.applying import patch
@@ -14,6 +13,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
     without_managed_fields,
 )
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
+from podwire.emulator.userland.shell.commands.kubectl.manifests import new_collector
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, Verb
 
@@ -60,8 +60,8 @@ async def _edit(kube: Session, kind: Kind, obj: Object) -> bool:
             return True
         text = plain
         try:
-            documents = load_yaml(plain)
-            if len(documents) != 1 or not isinstance(documents[0], dict):
+            documents = new_collector(kube).read(plain, f"{name}.yaml")
+            if len(documents) != 1:
                 raise UsageError("the edited file is not an object")
             await _send(kube, kind, obj, documents[0])
         except UsageError as error:
