@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.kube.apimachinery.cel.program import Budget
+from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
 from podwire.emulator.kube.apimachinery.cel.values import CelError, TooMuchWorkError
 from podwire.emulator.kube.apimachinery.kinds.admissionregistration.expressions import (
     MAX_MESSAGE,
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 # HTTP's code for the reasons that a policy may give.
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413}
+_FAILURES: Final = (ExpressionError, CelError, TooMuchWorkError)
 
 
 class Denial(NamedTuple):
@@ -45,19 +47,32 @@ class Variables:
 
     def __init__(self, given: tuple[tuple[str, str], ...], names: Object, budget: Budget) -> None:
         """``given`` are their names and expressions, which may use those before."""
-        self._programs = {
-            name: compiled(expression, given[:i]) for i, (name, expression) in enumerate(given)
-        }
+        self._given = given
+        self._positions = {name: i for i, (name, _) in enumerate(given)}
         self._names = names
         self._budget = budget
         self._known: dict[str, Any] = {}
 
     def cel_member(self, name: str) -> Any:
         if name not in self._known:
-            if name not in self._programs:
-                raise CelError(f"no such key: {name}")
-            self._known[name] = self._programs[name].evaluate(self._names, self._budget)
+            self._known[name] = self._program(name).evaluate(self._names, self._budget)
         return self._known[name]
+
+    def _program(self, name: str) -> Program:
+        if (i := self._positions.get(name)) is None:
+            raise CelError(f"no such key: {name}")
+        try:
+            return compiled(self._given[i][1], self._given[:i])
+        except ExpressionError as error:
+            text = f'composited variable "{name}" fails to compile: compilation failed: {error}'
+            raise CelError(text) from None
+
+
+def _failure(expression: str, error: Exception) -> str:
+    """Describe an expression that cannot be evaluated; a stored one may not even compile."""
+    if isinstance(error, ExpressionError):
+        return f"compilation error: compilation failed: {error}"
+    return f"expression '{expression}' resulted in error: {error}"
 
 
 def conditions_fit(conditions: Iterable[Object], names: Object) -> bool:
@@ -68,10 +83,8 @@ def conditions_fit(conditions: Iterable[Object], names: Object) -> bool:
         try:
             if compiled(str(condition.get("expression"))).evaluate(names, budget) is not True:
                 return False
-        except (CelError, TooMuchWorkError) as problem:
-            error = error or ConditionError(
-                f"expression '{condition.get('expression')}' resulted in error: {problem}"
-            )
+        except _FAILURES as problem:
+            error = error or ConditionError(_failure(str(condition.get("expression")), problem))
     if error is not None:
         raise error
     return True
@@ -95,10 +108,9 @@ def refusals(policy: Object, names: Object) -> list[Denial]:
         try:
             if compiled(expression, given).evaluate(names, budget) is True:
                 continue
-        except (CelError, TooMuchWorkError) as error:
+        except _FAILURES as error:
             if fails:
-                text = f"expression '{expression}' resulted in error: {error}"
-                found.append(Denial(text))
+                found.append(Denial(_failure(expression, error)))
             continue
         text = _message(validation, names, budget, given) or str(validation.get("message") or "")
         reason = str(validation.get("reason") or "Invalid")
@@ -114,7 +126,7 @@ def _message(
     try:
         program = compiled(str(validation["messageExpression"]), given)
         text = str(program.evaluate(names, budget)).strip()
-    except (CelError, TooMuchWorkError):
+    except _FAILURES:
         return ""
     return "" if "\n" in text or len(text) > MAX_MESSAGE else text
 

@@ -10,6 +10,7 @@ import functools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.cel.gaps import first_gap
 from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
 from podwire.emulator.kube.apimachinery.cel.syntax import (
     INVALID_MATCHES_ARGUMENT,
@@ -31,7 +32,7 @@ from podwire.emulator.kube.apimachinery.schema.rules import RULES, children, has
 from podwire.emulator.kube.apimachinery.schema.structural import REWRITE_PATTERN
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -66,12 +67,19 @@ def type_of(schema: Object, *, is_root: bool = False) -> Type:
             fields = {
                 name: type_of(each) for name, each in (schema.get("properties") or {}).items()
             }
-            if is_root or schema.get("x-kubernetes-embedded-resource"):
+            is_resource = is_root or schema.get("x-kubernetes-embedded-resource")
+            if is_resource and not _declares_envelope(fields):
                 fields |= _ENVELOPE
             return Type("object", (), fields)
         case "string" if schema.get("format") in _FORMATS:
             return Type(_FORMATS[schema["format"]][0])
     return Type(_SCALARS.get(str(schema.get("type")), "dyn"))
+
+
+def _declares_envelope(fields: Mapping[str, Type]) -> bool:
+    """Whether a resource declares all that every object has; rules then see its own metadata."""
+    metadata = fields.get("metadata", DYN).fields or {}
+    return _ENVELOPE.keys() <= fields.keys() and {"name", "generateName"} <= metadata.keys()
 
 
 def converted(value: Any, schema: Object) -> Any:
@@ -91,6 +99,14 @@ def converted(value: Any, schema: Object) -> Any:
     if type(value) is int and schema.get("type") == "number":
         return float(value)
     return value
+
+
+class ResultTypeError(ValueError):
+    """A rule whose result is not a bool."""
+
+    def __init__(self, found: Type) -> None:
+        super().__init__("cel expression must evaluate to a bool")
+        self.found = found
 
 
 class _Rule(NamedTuple):
@@ -117,7 +133,7 @@ def compile_rule(section: Object, itself: Type) -> _Rule:
     names = {"self": itself, "oldSelf": old}
     program = Program(str(section.get("rule") or ""), names)
     if program.result.name != "bool":
-        raise ValueError("cel expression must evaluate to a bool")
+        raise ResultTypeError(program.result)
     message = None
     if section.get("messageExpression"):
         try:
@@ -141,6 +157,11 @@ class SchemaRules:
     def _root(self) -> _Part:
         return _Part(self._schema, is_root=True)
 
+    @functools.cached_property
+    def warnings(self) -> list[str]:
+        """The warnings about stored rules that do not compile."""
+        return list(self._root.warnings(""))
+
     def validate(self, value: Object, old: Object | None, *, transitions: bool) -> list[FieldError]:
         """Evaluate an object's rules: those that compare it with the old one, or all others."""
         out: list[FieldError] = []
@@ -155,20 +176,54 @@ class SchemaRules:
         return out
 
 
-def _usable(section: Object, itself: Type) -> _Rule | str | None:
-    """Compile a stored rule, which an earlier release may have accepted although it is invalid.
+class _StoredRule(NamedTuple):
+    """A stored rule: its program if it compiles, and the messages for writes if it does not."""
 
-    Returns the error of an invalid pattern, and None for a rule with any other error.
-    """
+    rule: _Rule | None = None
+    # Rejects new values.
+    error: str = ""
+    warning: str = ""
+
+
+def _compile_stored(section: Object, itself: Type) -> _StoredRule:
+    """Compile a stored rule, which an earlier release may have accepted although it is invalid."""
+    if not str(section.get("rule") or "").strip():
+        return _StoredRule(warning="is empty, and has no effect")
     try:
-        return compile_rule(section, itself)
-    except PatternError as error:
-        return str(error)
+        rule = compile_rule({**section, "messageExpression": ""}, itself)
     except ExpressionError as error:
-        return next((text for _, text in error.problems if text == INVALID_MATCHES_ARGUMENT), None)
-    except ValueError:
-        has_message = section.get("messageExpression")
-        return _usable({**section, "messageExpression": ""}, itself) if has_message else None
+        if gap := first_gap(error):
+            return _not_emulated(gap)
+        return _invalid(_compile_error(error))
+    except ResultTypeError as error:
+        # cel-go may infer a type that is unknown here.
+        is_unknown = error.found.name == "dyn"
+        return _not_emulated("its type is unknown") if is_unknown else _invalid(str(error))
+    if not section.get("messageExpression"):
+        return _StoredRule(rule)
+    try:
+        return _StoredRule(compile_rule(section, itself))
+    except ValueError as error:
+        reason = str(error).partition("\n")[0]
+        return _StoredRule(rule, warning=f"uses its default message: {reason}")
+
+
+def _compile_error(error: ExpressionError) -> str:
+    if isinstance(error, PatternError):
+        return f"program instantiation failed: {error}; {REWRITE_PATTERN}"
+    if any(text == INVALID_MATCHES_ARGUMENT for _, text in error.problems):
+        return f"compilation failed: {error}; {REWRITE_PATTERN}"
+    return f"compilation failed: {error}"
+
+
+def _invalid(reason: str) -> _StoredRule:
+    summary = reason.partition("\n")[0]
+    warning = f"rejects all new values until it is corrected: {summary}"
+    return _StoredRule(error=f"rule compile error: {reason}", warning=warning)
+
+
+def _not_emulated(reason: str) -> _StoredRule:
+    return _StoredRule(warning=f"is not checked; it may use CEL that is not emulated: {reason}")
 
 
 def _without_metadata(value: Any) -> Any:
@@ -181,9 +236,9 @@ class _Part:
     def __init__(self, schema: Object, *, is_root: bool = False) -> None:
         self.schema = schema
         itself = type_of(schema, is_root=is_root) if schema.get(RULES) else DYN
-        compiled = [_usable(each, itself) for each in items(schema, RULES)]
-        self.rules = [each for each in compiled if isinstance(each, _Rule)]
-        self.invalid = [each for each in compiled if isinstance(each, str)]
+        self.stored = [_compile_stored(each, itself) for each in items(schema, RULES)]
+        self.rules = [each.rule for each in self.stored if each.rule]
+        self.invalid = [each.error for each in self.stored if each.error]
         self.parts = {
             place.removeprefix("properties[").removesuffix("]")
             if "[" in place
@@ -191,6 +246,15 @@ class _Part:
             for place, each in children(schema)
             if has_rules(each)
         }
+
+    def warnings(self, path: str) -> Iterator[str]:
+        """Yield a warning for each rule, here or below, that does not apply as it is written."""
+        for i, stored in enumerate(self.stored):
+            if stored.warning:
+                where = f"{path}.{RULES}[{i}]".removeprefix(".")
+                yield f"the CustomResourceDefinition's rule {where} {stored.warning}"
+        for key, part in self.parts.items():
+            yield from part.warnings(f"{path}[*]" if key.startswith("*") else f"{path}.{key}")
 
     def validate(
         self,
@@ -205,10 +269,9 @@ class _Part:
         if value is None:
             return
         # Only a new value fails, so that existing objects can still be labeled and deleted.
-        for error in self.invalid if transitions else ():
-            if _without_metadata(value) != _without_metadata(old):
-                text = f"rule compile error: {error}; {REWRITE_PATTERN}"
-                out.append(fe.invalid(path or "<nil>", self.schema.get("type"), text))
+        if transitions and self.invalid and _without_metadata(value) != _without_metadata(old):
+            kind = self.schema.get("type")
+            out += [fe.invalid(path or "<nil>", kind, error) for error in self.invalid]
         rules = [each for each in self.rules if each.is_transition == transitions]
         if rules:
             itself = converted(value, self.schema)

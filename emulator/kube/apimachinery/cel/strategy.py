@@ -42,6 +42,7 @@ def with_rules(strategy: Strategy, schema: Object) -> Strategy:
 
     return strategy._replace(
         validate=validate,
+        advise=lambda obj: [*strategy.advise(obj), *rules().warnings],
         validate_create=lambda obj: rules().validate(obj, None, transitions=True),
         validate_update=lambda new, old: rules().validate(new, old, transitions=True),
     )

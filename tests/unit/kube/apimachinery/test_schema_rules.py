@@ -183,3 +183,65 @@ def test_a_stored_rule_applies_although_its_message_does_not_compile() -> None:
     assert said(wanted, {"min": 3, "max": 2}) == [
         'spec: Invalid value: "object": min is more than max'
     ]
+
+
+def warnings_of(wanted: Obj) -> list[str]:
+    return with_rules(Strategy(), wanted).advise({})
+
+
+@pytest.mark.parametrize(
+    ("rule", "reason"),
+    [
+        ("self.mni > 1", "compilation failed: ERROR: <input>:1:5: undefined field 'mni'"),
+        ("self.min >", "compilation failed: ERROR: <input>:1:11: Syntax error"),
+        ("self.min > 'a'", "compilation failed: ERROR: <input>:1:10: found no matching overload"),
+        ("nonsense(self)", "compilation failed: ERROR: <input>:1:9: undeclared reference"),
+        ("self.min", "cel expression must evaluate to a bool"),
+    ],
+)
+def test_a_stored_rule_that_kubernetes_rejects_too_rejects_new_values(
+    rule: str, reason: str
+) -> None:
+    wanted = schema({"rule": rule})
+    (error,) = said(wanted, {"min": 2})
+    assert error.startswith(f'spec: Invalid value: "object": rule compile error: {reason}')
+    assert said(wanted, {"min": 2}, {"min": 1}) == [error]
+    assert said(wanted, {"min": 2}, {"min": 2}) == []
+    (warning,) = warnings_of(wanted)
+    assert "spec.x-kubernetes-validations[0] rejects all new values" in warning
+    assert "\n" not in warning
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "isSemver('1.2.3')",
+        "[self.min].first().hasValue()",
+        "format.dns1123LabelPrefix().validate('a').hasValue()",
+        "optional.of([1])[0].hasValue()",
+        "int(duration('1s')) > 0",
+        "google.protobuf.Int64Value{value: 1} == 1",
+        "(" * 60 + "true" + ")" * 60,
+    ],
+)
+def test_a_stored_rule_that_only_kubernetes_compiles_draws_a_warning(rule: str) -> None:
+    wanted = schema({"rule": rule}, ORDER)
+    assert said(wanted, {"min": 1, "max": 2}) == []
+    assert len(said(wanted, {"min": 3, "max": 2})) == 1
+    (warning,) = warnings_of(wanted)
+    assert "not emulated" in warning
+
+
+def test_a_stored_message_that_does_not_compile_draws_a_warning() -> None:
+    (warning,) = warnings_of(schema(ORDER | {"messageExpression": "self.mni"}))
+    assert "uses its default message: messageExpression compilation failed" in warning
+    assert warnings_of(schema(ORDER)) == []
+
+
+def test_rules_see_the_metadata_that_an_embedded_resource_declares() -> None:
+    text = {"type": "string"}
+    names = dict.fromkeys(("name", "generateName", "namespace"), text)
+    fields = {"apiVersion": text, "kind": text, "metadata": {"type": "object", "properties": names}}
+    inner = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": fields}
+    wanted = schema({"rule": "self.inner.metadata.namespace == 'a'"}, inner=inner)
+    assert check_schema(wanted, "s") == []

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.cel.program import Program
 from podwire.emulator.kube.apimachinery.cel.structs import PatchKeys, no_structs, patch_structs
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
 from podwire.emulator.kube.apimachinery.cel.types import BOOL, DYN, STRING, Type
 
 if TYPE_CHECKING:
@@ -50,14 +51,20 @@ NAMES: Final = {
 
 @functools.lru_cache(MAX_COMPILED)
 def _compiled(expression: str, variables: tuple[tuple[str, str], ...], patches: bool) -> Program:
-    types = tuple(
-        (name, _compiled(text, variables[:i], False).result)
-        for i, (name, text) in enumerate(variables)
-    )
+    types = [(name, _type_of(text, variables[:i])) for i, (name, text) in enumerate(variables)]
     names = {**NAMES, "variables": Type("object", (), dict(types))}
     if patches:
         names["jsonpatch"] = Type(PatchKeys.cel_type)
     return Program(expression, names, patch_structs if patches else no_structs)
+
+
+@functools.lru_cache(MAX_COMPILED)
+def _type_of(expression: str, variables: tuple[tuple[str, str], ...]) -> Type:
+    """Return a variable's type; an invalid variable fails only the expressions that use it."""
+    try:
+        return _compiled(expression, variables, False).result
+    except ExpressionError:
+        return DYN
 
 
 def compiled(
