@@ -40,7 +40,7 @@ class ClusterObjects(ClusterLifecycle):
         ``manifest`` is the path of a file or directory, a YAML or JSON string (multi-line, or
         starting with ``{``), a mapping, or an iterable of mappings.  Objects without a namespace
         are created in ``namespace``.  Text is read as by kubectl; a key with two different values
-        causes a ``RuntimeWarning``.
+        causes a ``RuntimeWarning``.  Each warning of the API server is shown as a ``UserWarning``.
 
         Raises ``UsageError`` for an unreadable manifest or an unknown kind, and ``ApiError`` if the
         API server rejects an object, for example because of an unknown field.

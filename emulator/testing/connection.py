@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.testing.objects import Objects
@@ -14,6 +15,14 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.serving.host_access import Forwarder
 
 
+def show_api_warning(path: str, text: str) -> None:
+    """Show a warning of the API server; ``-W error`` must not fail a write that has succeeded."""
+    try:
+        warnings.warn(f"{path}: {text}", UserWarning, stacklevel=1)
+    except UserWarning as warning:
+        warnings.showwarning(warning, UserWarning, __file__, 0)
+
+
 class Connection:
     """``objects`` over a client that closes automatically.
 
@@ -24,6 +33,7 @@ class Connection:
     def __init__(self, loop: asyncio.AbstractEventLoop, client: RestClient) -> None:
         self.loop = loop
         self._client = client
+        client.on_warning = show_api_warning
         self.objects = Objects(self._client)
         # Servers that end with the loop, too, by the address that they lead to.
         self.servers: dict[tuple[str, int], Forwarder] = {}

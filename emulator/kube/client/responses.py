@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import parse_json
@@ -69,3 +70,9 @@ def _error_of(document: Object, status: int, retry_after_s: float | None) -> Api
         details if isinstance(details, dict) else None,
         retry_after_s,
     )
+
+
+def warning_text(header: str) -> str:
+    """Return the text of a Warning header, which has the form ``299 - "TEXT"``."""
+    quoted = header.partition('"')[2].rpartition('"')[0]
+    return re.sub(r"\\(.)", r"\1", quoted) or header

@@ -20,6 +20,7 @@ from podwire.emulator.kube.client.responses import (
     WatchEvent,
     json_object,
     status_error,
+    warning_text,
     watch_event,
 )
 from podwire.emulator.net.aio.host_network import HostNetwork
@@ -125,6 +126,8 @@ class RestClient:
         self._inflight = asyncio.Semaphore(max_inflight)
         self._notices = notices
         self._read_token = read_token
+        # Receives the path and the text of each warning that the server has about a write.
+        self.on_warning: Callable[[str, str], None] | None = None
 
     async def __aenter__(self) -> RestClient:
         return self
@@ -401,6 +404,9 @@ class RestClient:
             raise self._unreachable(method, path, error, sent=True) from None
         finally:
             response.release()
+        if self.on_warning is not None and method != "GET":
+            for header in response.headers.getall("Warning", ()):
+                self.on_warning(path, warning_text(header))
         return RawResponse(response.status, response.headers, body)
 
     async def _send(

@@ -61,6 +61,7 @@ class Session:
         self._config: KubeConfig | None = None
         self._client: RestClient | None = None
         self._kinds: list[Kind] = []
+        self._warnings: set[str] = set()
 
     @property
     def config(self) -> KubeConfig:
@@ -92,7 +93,15 @@ class Session:
             self._client = RestClient(
                 self.config, rng=self.ctx.rng, network=self.ctx.network, user_agent=agent
             )
+            if self.release.is_current:
+                self._client.on_warning = self._print_warning
         return self._client
+
+    def _print_warning(self, path: str, text: str) -> None:
+        """Print a warning of the API server, once for all objects as kubectl does."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self.ctx.err(f"Warning: {text}\n")
 
     async def close(self) -> None:
         if self._client is not None:

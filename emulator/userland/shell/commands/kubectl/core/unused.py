@@ -66,7 +66,7 @@ def unused_flags(verb: str, args: Arguments, *, is_current: bool) -> list[str]:
             unused += ["expose", "output"] if attaches else ["rm"]
             unused += _SERVICE_FLAGS if attaches or not args.on("expose") else ()
             unused += ["replicas", "generator", "schedule"] if is_current else []
-    # The client does not print the API server's warnings.
-    if args.text("validate") == "warn":
+    # Older releases do not print the API server's warnings.
+    if args.text("validate") == "warn" and not is_current:
         unused.append("validate")
     return [flag for flag in unused if flag in args.options]
