@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED
+from podwire.emulator.diagnosis.core.dns.names import alias_of_address
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
@@ -160,6 +161,8 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
         return "blocked", lab.why_api_is_down, False
     alias = dig(service, "spec", "externalName")
     is_missing = attempt.lookup is not None and attempt.lookup.error not in ("", *UNANSWERED)
+    if is_missing and service and (found := alias_of_address(service, lab.evidence)):
+        return "blocked", found.cause, False
     if is_missing and (alias or not attempt.destination.kind):
         return "unknown", _unresolved(alias or attempt.destination.host), False
     passed = [_has_passed(lab, traced, each) for each in connects]

@@ -150,8 +150,10 @@ class Rest:
         )
         if not call.subresource:
             found += self._not_emulated(call.resource.kind, obj)
-        is_declared = strategy.has_generation and strategy.advises_on_update
-        if not is_new and (call.subresource or not is_declared):
+        repeats = strategy.advises_on_update
+        if repeats is None:
+            repeats = strategy.has_generation
+        if not is_new and (call.subresource or not repeats):
             return found
         return (*strategy.advise(obj), *found)
 

@@ -139,8 +139,9 @@ class Strategy(NamedTuple):
     validate: Callable[[Object], list[FieldError]] = _no_errors
     # Warnings about a valid object, for its author.
     advise: Callable[[Object], list[str]] = _no_advice
-    # False for kinds that programs update, where repeating the warnings helps no user.
-    advises_on_update: bool = True
+    # Whether updates repeat the warnings; None means that they do if the kind has a generation.
+    # It is False for kinds that programs update, where repeating them helps no user.
+    advises_on_update: bool | None = None
     # What only a new object has to fulfil.
     validate_create: Callable[[Object], list[FieldError]] = _no_errors
     # (new, old)

@@ -250,3 +250,20 @@ async def test_remedies_restore_the_objects_of_dns_and_the_settings_of_a_pod(
     await kubectl(cluster, "delete pod client --now")
     await client(cluster, "client", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.10"]})
     await paste_remedy(cluster, "searches no domains", "dnsPolicy None", wait_s=5)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_an_external_name_that_is_an_address(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    for address in ("192.0.2.8", "192.0.2.7"):  # the second is an update
+        with pytest.warns(UserWarning, match=f"services/db: spec.externalName: {address} is an IP"):
+            await alias(cluster, "db", address)
+    arguments = ("create", "service", "externalname", "dot", "--external-name=192.0.2.7.")
+    created = await cluster.exec("node-0", "kubectl", *arguments)
+    assert "Warning: spec.externalName: 192.0.2.7. is an IP address" in created.stderr
+    await alias(cluster, "chain", "db.default.svc.cluster.local")
+
+    for target in ("db:80", "service/db:80", "dot:80", "chain:80"):
+        await expect(cluster, "client", target, "not an IP address", "EndpointSlice")
+    assert await kinds(cluster) == ["external-name", "external-name"]

@@ -176,6 +176,19 @@ def test_names_that_lead_out_of_the_cluster_are_unknown_and_load_balancers_are_e
     assert ["htp" in each.cause for each in report.findings] == [True]
 
 
+def test_an_external_name_that_is_an_address_is_blocked() -> None:
+    spec = {"type": "ExternalName", "externalName": "192.0.2.7"}
+    alias = obj("v1", "Service", "db", "shop", spec=spec)
+
+    report = podwire.reach(
+        deployment("web"), alias, expect=[flow("deployment/web", "db:80", "open")]
+    )
+
+    (found,) = report.flows
+    assert found.verdict == "blocked"
+    assert "not an IP address" in found.cause
+
+
 def test_a_policy_that_is_not_enforced_makes_only_its_pods_unknown() -> None:
     spec = {"endpointSelector": {"matchLabels": {"app": "db"}}, "ingress": [{}]}
     foreign = obj("cilium.io/v2", "CiliumNetworkPolicy", "db", "shop", spec=spec)

@@ -20,11 +20,13 @@ from podwire.emulator.diagnosis.core.objects import (
     show,
     similar_service,
     slices_of,
+    subject,
 )
 from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
+from podwire.emulator.userland.dns.core.plugins.kubernetes import MAX_ALIASES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -131,12 +133,33 @@ def _alias(service: Object, why: str, remedy: str = "") -> Finding:
     return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
 
 
+def _target(service: Object) -> str:
+    """Return the name that a Service is an alias of, or ""; other types ignore externalName."""
+    is_alias = service["spec"].get("type") == "ExternalName"
+    return str(service["spec"]["externalName"]).rstrip(".") if is_alias else ""
+
+
+def alias_of_address(service: Object, evidence: Evidence) -> Finding | None:
+    """Return a finding if the chain of aliases that starts at a Service ends at an IP address."""
+    current: Object | None = service
+    for _ in range(MAX_ALIASES):
+        if current is None or not (target := _target(current)):
+            break
+        if target.replace(".", "").isdigit():
+            remedy = "For an address, use a Service without a selector, and an EndpointSlice"
+            return _alias(current, "externalName must be a DNS name, not an IP address", remedy)
+        name = parse_name(target, namespace_of(current), evidence)
+        if name is None or name.domain != DOMAIN:
+            break
+        current = evidence.get("Service", name.service, name.namespace)
+    return None
+
+
 def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if an ExternalName cannot resolve, whatever external servers know."""
-    target = service["spec"].get("externalName", "").rstrip(".")
-    if target.replace(".", "").isdigit():
-        remedy = "For an address, use a Service without a selector, and an EndpointSlice"
-        return _alias(service, "externalName is looked up as a name, not as an address", remedy)
+    target = _target(service)
+    if found := alias_of_address(service, evidence):
+        return found
     name = parse_name(target, namespace_of(service), evidence) if target else None
     exists = name and evidence.get("Service", name.service, name.namespace)
     if name and not exists and name.domain == DOMAIN:
@@ -172,4 +195,8 @@ def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidenc
 
 def check_aliases(evidence: Evidence) -> Iterator[Finding]:
     """Return the ExternalName Services that cannot resolve."""
-    return filter(None, (_broken_alias(each, evidence) for each in evidence.all("Service")))
+    for service in evidence.all("Service"):
+        found = _broken_alias(service, evidence)
+        # The alias at the end of a chain has its own finding.
+        if found and found.subject == subject("Service", service):
+            yield found

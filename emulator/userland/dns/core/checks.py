@@ -69,7 +69,8 @@ def _check(name: str, config: ResolvConf, libc: str, names: ClusterNames) -> Che
     """Expect the addresses of the first search name that belongs to a Service."""
     for question in candidates(name.lower(), config, libc):
         host, label, space = ["", "", *question.removesuffix(f".svc.{DOMAIN}.").rsplit(".", 2)][-3:]
-        if (service := names.services.get((space, label))) is None:
+        service = names.services.get((space, label))
+        if service is None or service.is_alias_of_address:
             continue
         ready = [each.ip for each in names.endpoints(space, label) if host in ("", each.hostname)]
         if (ready or not host) and all(map(is_address, ready)):

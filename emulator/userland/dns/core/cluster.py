@@ -63,6 +63,11 @@ class Service:
     ports: tuple[Port, ...]
     labels: tuple[tuple[str, str], ...] = ()
 
+    @property
+    def is_alias_of_address(self) -> bool:
+        """Whether its ExternalName is an IP address, for which CoreDNS serves no record."""
+        return is_address(self.external_name)
+
 
 @dataclass(slots=True)
 class ClusterNames:

@@ -162,3 +162,21 @@ def test_a_port_out_of_range_has_no_service_record(server: NameServer, port: int
     records = [f"_http._tcp.{name}. 30 SRV 0 100 {port} a.{name}."] if port in (1, 65535) else []
     assert (found.rcode, found.answer) == ("NOERROR", records)
     assert server.ask(name).answer == [f"{name}. 30 A 10.244.3.3"]
+
+
+@pytest.mark.parametrize("kind", ["A", "AAAA", "CNAME", "SRV", "TXT", "MX"])
+def test_an_external_name_that_is_an_address_does_not_exist(server: NameServer, kind: str) -> None:
+    server.add_service("alias", type="ExternalName", externalName="192.0.2.7")
+    found = server.ask("alias.default.svc.cluster.local", kind)
+    assert (found.rcode, found.answer) == ("NXDOMAIN", [])
+
+
+def test_an_address_with_a_trailing_dot_is_a_name(server: NameServer) -> None:
+    server.add_service("alias", type="ExternalName", externalName="192.0.2.7.")
+    name = "alias.default.svc.cluster.local"
+    assert server.ask(name).answer == [f"{name}. 30 CNAME 192.0.2.7."]
+
+
+def test_an_external_name_has_no_names_for_ports(server: NameServer) -> None:
+    server.add_service("alias", type="ExternalName", externalName="web.default.svc.cluster.local")
+    assert server.ask("_http._tcp.alias.default.svc.cluster.local", "SRV").rcode == "NXDOMAIN"

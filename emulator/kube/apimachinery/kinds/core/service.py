@@ -35,6 +35,7 @@ from podwire.emulator.kube.apimachinery.objects import (
     sub,
 )
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy, proxy
+from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -127,6 +128,11 @@ def _advise(obj: Object) -> list[str]:
     out = []
     if spec.get("externalName") and not is_external:
         out.append('spec.externalName is ignored when spec.type is not "ExternalName"')
+    if is_external and address_or_none(spec.get("externalName", "").rstrip(".")) is not None:
+        out.append(
+            f"spec.externalName: {spec['externalName']} is an IP address, so the Service's name "
+            "will not resolve; use a Service without a selector, and an EndpointSlice"
+        )
     if is_external:
         given = {
             "externalIPs": bool(spec.get("externalIPs")),
@@ -174,6 +180,7 @@ KIND: Final = ResourceType(
         begin=complete_families,
         validate=validate_service,
         advise=_advise,
+        advises_on_update=True,
         validate_update=validate_update,
         return_deleted_object=True,
         selectable_fields=lambda obj: {

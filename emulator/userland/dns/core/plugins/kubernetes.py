@@ -267,7 +267,8 @@ class Kubernetes:
     def _service(self, question: _Question, service: Service) -> Iterator[Target]:
         owner = f"{service.name}.{service.namespace}.svc"
         if service.external_name:
-            if not question.endpoint:
+            is_own_name = not (question.endpoint or question.port or question.protocol)
+            if is_own_name and not service.is_alias_of_address:
                 yield Target(service.external_name, owner)
             return
         if question.endpoint or not service.addresses:
