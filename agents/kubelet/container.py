@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import posixpath
 import traceback
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
@@ -152,7 +152,10 @@ class Container:
     # Where its clients write, and the end that its program reads.
     input: Pipe | None = field(init=False, default=None)
     stdin: asyncio.StreamReader | None = field(init=False, default=None)
+    # For programs outside the node, which close their sockets themselves.
     network: StackNetwork = field(init=False)
+    # The same network for its program and commands, whose sockets are closed when it exits.
+    program_network: StackNetwork = field(init=False)
     # Commands that users have installed in it.
     installed: set[str] = field(init=False, default_factory=set)
     # Concurrent tasks, such as commands; they stop with the program.
@@ -181,6 +184,7 @@ class Container:
         self.processes.handle_first = lambda name: False
         self.network = self.sandbox.network.with_resolver(self._resolver)
         self.network.credentials = credentials_of(self.spec)
+        self.program_network = self.network.with_own_descriptors()
 
     def join(self, target: Container) -> None:
         """Be in the PID namespace of another container; comes before ``start``."""
@@ -252,10 +256,19 @@ class Container:
         self.program()
 
     async def run(self) -> int:
-        """Run the program and return its exit code; cancelling it is like SIGKILL."""
+        """Run the program and return its exit code; see ``kill``."""
         if self.processes.first_pid == 1:
             self.processes.usage = self.usage
         return await self.usage.counting(self._run())
+
+    def kill(self, running: asyncio.Task[int]) -> None:
+        """Send SIGKILL to the task of ``run``.
+
+        The sockets are closed immediately, so peers receive nothing from the program's cleanup.
+        """
+        self.set_frozen(False)
+        running.cancel()
+        self.program_network.descriptors.release_all()
 
     async def _run(self) -> int:
         native = self.program()
@@ -289,6 +302,7 @@ class Container:
         for command in self.executed:  # they are removed later, in callbacks of the loop
             command.cancel()
         self.processes.end()
+        self.program_network.descriptors.release_all()
         self.stdout.close()
         self.stderr.close()
         self.log.close()
@@ -326,7 +340,7 @@ class Container:
             env=self.env,
             hostname=self.sandbox.hostname,
             addresses=self.sandbox.addresses(),
-            network=self.network,
+            network=self.program_network,
             files=self.files,
             stdout=self.stdout,
             stderr=self.stderr,
@@ -355,7 +369,7 @@ class Container:
             commands=self.commands(),
             kernel=self.kernel,
             ns=self.sandbox.ns,
-            network=self.network,
+            network=self.program_network,
             files=self.files,
             hostname=self.sandbox.hostname,
             env=dict(self.env),
@@ -424,7 +438,7 @@ class Container:
             return EXIT_CRASH
         context = self.shell_context(stdin, stdout, stderr, interrupt, tty=tty)
         context.send_prompt = send_prompt
-        command = self.beside(run_command(context, argv), f"exec.{argv[0]}")
+        command = self.beside(_run_detached(context, argv), f"exec.{argv[0]}")
         try:
             return await command
         except asyncio.CancelledError:
@@ -432,3 +446,10 @@ class Container:
             if caller is not None and caller.cancelling():
                 raise
             return EXIT_KILLED
+
+
+async def _run_detached(context: ShellContext, argv: Sequence[str]) -> int:
+    """Run a command that keeps its sockets if its caller is killed, as a daemon does."""
+    if (caller := CURRENT_OWNER.get()) is not None:
+        CURRENT_OWNER.set(replace(caller, parent=None))
+    return await run_command(context, argv)

@@ -65,8 +65,7 @@ class Stopper:
                 for name in steps.terminate:
                     self._containers[name].stop.set()
                 for name in steps.kill:
-                    self._containers[name].set_frozen(False)
-                    self._tasks[name].cancel()
+                    self._containers[name].kill(self._tasks[name])
                 changed.clear()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(steps.wake_at):

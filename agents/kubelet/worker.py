@@ -115,10 +115,11 @@ class PodWorker:
             for container in self.containers.values():
                 container.set_frozen(self._fault == HANG)
             return
-        if self.sandbox is not None and not self.pod.host_network:
-            self.sandbox.ns.sockets.reset_connections()
         for name in self._tasks:
             self.signal(name, "KILL")
+        # Programs outside the node have the remaining connections, and may have unread input.
+        if self.sandbox is not None and not self.pod.host_network:
+            self.sandbox.ns.sockets.reset_connections()
 
     async def until_fault_applies(self) -> None:
         """Return when the containers that have crashed are gone."""
@@ -482,8 +483,7 @@ class PodWorker:
         if container is None or task is None:
             return
         if signal == "KILL":
-            container.set_frozen(False)
-            task.cancel()
+            container.kill(task)
         else:
             container.processes.signal_first(signal)
 

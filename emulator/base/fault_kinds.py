@@ -95,7 +95,7 @@ _TABLE: Final = (
     FaultKind(
         "crash",
         "process",
-        "kill nodes, programs or pods: they reset connections and stay down until healed",
+        "kill nodes, programs or pods: they lose their connections and stay down until healed",
         options=("namespace", "one"),
         label="Crash",
         draws=(Draw("crash", 2),),

@@ -16,6 +16,15 @@ class Owner:
     pid_namespace: object
     uid: int = 0
     gid: int = 0
+    # The shell or command that runs it in the foreground, and with which it is killed.
+    parent: Owner | None = None
+
+    def is_part_of(self, process: Owner | None) -> bool:
+        """Return whether it is ``process``, or runs in the foreground of ``process``."""
+        owner: Owner | None = self
+        while owner is not None and owner is not process:
+            owner = owner.parent
+        return owner is not None
 
 
 CURRENT_OWNER: Final[ContextVar[Owner | None]] = ContextVar("owner", default=None)

@@ -276,7 +276,7 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
 
-        Its connections are reset; a pod from ``serve`` closes them as a killed process does.
+        A pod closes its connections as a killed process does; those of a node are reset.
 
         ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.

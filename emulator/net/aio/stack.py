@@ -18,6 +18,7 @@ from podwire.emulator.base import linux
 from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.net.addr import V6, address_or_none, format_ip
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, of_family, start_tls
+from podwire.emulator.net.aio.descriptors import Descriptors
 from podwire.emulator.net.aio.stack_listener import StackServer as StackServer
 from podwire.emulator.net.aio.stack_transport import (
     DelayedPumps,
@@ -148,6 +149,7 @@ class StackNetwork(AsyncioNetwork):
         self._loop = loop or asyncio.get_running_loop()
         pumps = DelayedPumps if hasattr(self._loop, "jitter") else Pumps
         self._pumps = pumps(self._loop, self._table)
+        self.descriptors = Descriptors()
         self.hosts = {"localhost": ["127.0.0.1", "::1"], **(hosts or {})}
         self.resolver = resolver
         # The first sequence number of its connections, by which a trace recognizes its own.
@@ -157,6 +159,12 @@ class StackNetwork(AsyncioNetwork):
         """The same sockets with another resolver, which asks over them."""
         found = copy.copy(self)
         found.resolver = make(self)
+        return found
+
+    def with_own_descriptors(self) -> StackNetwork:
+        """Return the same network for programs whose sockets are closed when they exit."""
+        found = copy.copy(self)
+        found.descriptors = Descriptors()
         return found
 
     @property
@@ -285,6 +293,7 @@ class StackNetwork(AsyncioNetwork):
             raise _connect_error(connection)
         protocol = factory()
         transport = StackTransport(self._pumps, connection, protocol)
+        self.descriptors.add(transport)
         transport.start()
         await asyncio.sleep(0)  # connection_made runs before we return, as in asyncio
         return transport, protocol
@@ -303,7 +312,9 @@ class StackNetwork(AsyncioNetwork):
 
         def finish() -> None:
             if connection.state is not State.CLOSED:
-                StackTransport(self._pumps, connection, protocol).start_now()
+                transport = StackTransport(self._pumps, connection, protocol)
+                self.descriptors.add(transport)
+                transport.start_now()
             elif not connection.orphan:
                 failed(_connect_error(connection))
 
@@ -356,7 +367,7 @@ class StackNetwork(AsyncioNetwork):
                     linux.errno_of(error), text + str(error.strerror).lower()
                 ) from None
             port = listeners[0].local.port
-        return StackServer(self._pumps, listeners, factory)
+        return StackServer(self._pumps, self.descriptors, listeners, factory)
 
     def listen(
         self, port: int, backlog: int, ip: int = 0, *, v6only: bool | None = None
@@ -369,7 +380,7 @@ class StackNetwork(AsyncioNetwork):
         self, listener: TcpListener, factory: Callable[[], asyncio.BaseProtocol], port: int
     ) -> StackServer:
         """Serve the connections of a listener, which has this port."""
-        return StackServer(self._pumps, [listener], factory)
+        return StackServer(self._pumps, self.descriptors, [listener], factory)
 
     # -- UDP -----------------------------------------------------------------------------------
 
@@ -396,6 +407,7 @@ class StackNetwork(AsyncioNetwork):
         sock.owner = CURRENT_OWNER.get()
         protocol = factory()
         transport = StackDatagramTransport(self._loop, self._table, sock, protocol)
+        self.descriptors.add(transport)
         await asyncio.sleep(0)
         return transport, protocol
 

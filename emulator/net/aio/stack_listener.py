@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Sequence
 
+    from podwire.emulator.net.aio.descriptors import Descriptors
     from podwire.emulator.net.stack.sock.listener import TcpListener
 
 
@@ -23,11 +24,14 @@ class StackServer(asyncio.AbstractServer):
     def __init__(
         self,
         pumps: Pumps,
+        descriptors: Descriptors,
         listeners: Sequence[TcpListener],
         factory: Callable[[], asyncio.BaseProtocol],
     ) -> None:
         self._loop = pumps.loop
         self._pumps = pumps
+        self._descriptors = descriptors
+        descriptors.add(self)
         self._listeners = tuple(listeners)
         self._factory = factory
         self._scheduled = False
@@ -66,6 +70,7 @@ class StackServer(asyncio.AbstractServer):
                 connection.owner = self._owner
                 transport = StackTransport(self._pumps, connection, self._factory(), self)
                 self._transports[transport] = None
+                self._descriptors.add(transport)
                 transport.start()
             if listener.accept_queue:
                 self._wake()
@@ -90,6 +95,10 @@ class StackServer(asyncio.AbstractServer):
         for listener in listeners:
             listener.close()
         self._check_closed()
+
+    def release(self) -> None:
+        """Close the listeners of a program that has exited, which resets their accept queues."""
+        self.close()
 
     def abort_clients(self) -> None:
         """Reset the connections that were accepted."""

@@ -167,6 +167,7 @@ class StackTransport(asyncio.Transport):
         self._reading = True
         self._closing = False
         self._lost = False
+        self._is_released = False
         self._eof_given = False
         self._eof_written = False
         self._writing_paused = False
@@ -336,9 +337,14 @@ class StackTransport(asyncio.Transport):
         """Reset the connection immediately."""
         self._force_close(None)
 
+    def release(self) -> None:
+        """Close the connection of a program that has exited; its cleanup cannot reset it."""
+        self._is_released = True
+        self.close()
+
     def _force_close(self, error: Exception | None) -> None:
         # asyncio's TLS calls this when a handshake fails.
-        if self._lost:
+        if self._lost or self._is_released:
             return
         self._closing = True
         self._connection.abort()
@@ -451,6 +457,10 @@ class StackDatagramTransport(asyncio.DatagramTransport):
             self._loop.call_soon(self._protocol.connection_lost, None)
 
     def abort(self) -> None:
+        self.close()
+
+    def release(self) -> None:
+        """Close the socket of a program that has exited."""
         self.close()
 
     def get_write_buffer_size(self) -> int:

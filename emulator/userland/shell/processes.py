@@ -29,12 +29,16 @@ class Process:
     signal: int = 0
     # The standard output of a background job, unless the job redirects it.
     output: ByteSink | None = None
+    # Closes its sockets, as the kernel does when a signal terminates it.
+    release_sockets: Callable[[], None] | None = None
 
     def send_signal(self, name: str) -> None:
         """Deliver a signal; a process without a handler terminates."""
         if name == "KILL" or not self.handle(name):
             self.signal = linux.SIGNALS[name]
             self.task.cancel()
+            if self.release_sockets is not None:
+                self.release_sockets()
 
     def status(self) -> int:
         """The exit status of a process that has exited."""

@@ -146,4 +146,4 @@ def _owner(ctx: ShellContext, name: str) -> Owner:
     pid = processes.first_pid if ctx.is_first else 0
     if parent is not None and parent.pid_namespace is processes.running:
         pid = parent.pid
-    return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0])
+    return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0], parent)

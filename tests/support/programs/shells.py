@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+from types import SimpleNamespace
 from typing import Any, cast
 
 from podwire.emulator.base.clock import Clock, real_clock
+from podwire.emulator.net.aio.descriptors import Descriptors
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.userland.shell.commands.table import node_commands
@@ -39,7 +41,7 @@ def make_context(
         commands=node_commands(),
         kernel=nothing,
         ns=nothing,
-        network=nothing,
+        network=cast("Any", SimpleNamespace(descriptors=Descriptors())),
         files=files,
         hostname="w1",
         env={"NAME": "world", "LIST": "a b  c"},

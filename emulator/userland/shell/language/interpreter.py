@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import replace
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.language import pipelines
 from podwire.emulator.userland.shell.language.builtins import BUILTINS, SPECIAL
@@ -124,6 +126,8 @@ class Interpreter:
     def register(self, task: asyncio.Task[int]) -> Process:
         """Let ``kill`` find this shell."""
         process = Process(self.state.pid, task, self.receive_signal)
+        descriptors = self.ctx.network.descriptors
+        process.release_sockets = partial(descriptors.release_owned_by, CURRENT_OWNER.get())
         if self.ctx.is_first:
             self.ctx.processes.handle_first = self.receive_signal
         else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base import linux
@@ -83,16 +84,18 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
     inner.state.conditions, inner.state.parent_jobs = 0, {}
 
     async def run() -> int:
-        CURRENT_OWNER.set(Owner(inner.ctx.shell, pid, processes.running))
+        CURRENT_OWNER.set(owner)
         try:
             return await inner.subshell(inner.and_or(tree))
         except BrokenPipeError:
             return EXIT_SIGPIPE
 
     pid = processes.next_pid()
+    owner = Owner(inner.ctx.shell, pid, processes.running)
     task = asyncio.create_task(run(), name=f"shell.job.{pid}")
     process = Process(pid, task, inner.receive_signal, tree.background)
     process.output = shell.ctx.stdout if _writes(tree) else None
+    process.release_sockets = partial(shell.ctx.network.descriptors.release_owned_by, owner)
     processes.add(process)
     number = max((job.number for job in state.jobs.values()), default=0) + 1
     state.jobs[pid] = Job(number, process)

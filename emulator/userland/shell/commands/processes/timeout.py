@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.commands.processes.sleep import parse_interval
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -50,6 +51,8 @@ async def timeout(ctx: ShellContext, argv: list[str]) -> int:
             inner.interrupt.set()
         if name != "INT" or grace:
             limit.reschedule(loop.time() + (grace if name == "INT" and grace else 0))
+        if name != "INT":
+            ctx.network.descriptors.release_owned_by(CURRENT_OWNER.get())
 
     async def forward() -> None:
         await ctx.interrupt.wait()
