@@ -82,7 +82,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
             for task in self._dials.values():
                 task.cancel()
             for socket in list(self._sockets.values()):
-                socket.abort()
+                socket.close()
             self._datagrams.close()
 
     # -- what the network on the node calls --------------------------------------------------------
@@ -297,6 +297,11 @@ class _Socket(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._is_paused = False
         self.flush()
+
+    def close(self) -> None:
+        """Close the connection, as the kernel does when the router exits."""
+        if self._transport is not None:
+            self._transport.close()
 
     def abort(self) -> None:
         """Reset the connection."""

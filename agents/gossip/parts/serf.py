@@ -67,7 +67,7 @@ class SerfTools:
         finally:
             self._vote = None
             server.close()
-            server.abort_clients()
+            server.close_clients()
 
     def event(self, event: Event) -> None:
         """Take in what happened."""

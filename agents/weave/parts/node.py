@@ -434,7 +434,7 @@ class WeaveNode(NodeNetwork):
             yield
         finally:
             server.close()
-            server.abort_clients()
+            server.close_clients()
             self._addresses.cancel_requests()
 
     async def _wait_for_others(self, heard: asyncio.Event) -> None:

@@ -100,6 +100,11 @@ class StackServer(asyncio.AbstractServer):
         """Close the listeners of a program that has exited, which resets their accept queues."""
         self.close()
 
+    def close_clients(self) -> None:
+        """Close the connections that were accepted."""
+        for transport in [*self._transports]:
+            transport.close()
+
     def abort_clients(self) -> None:
         """Reset the connections that were accepted."""
         for transport in [*self._transports]:

@@ -17,9 +17,10 @@ SERVERS = {
 }
 
 
-async def run_pod(cluster, name, image, command=None, node="node-1"):
+async def run_pod(cluster, name, image, command=None, node="node-1", **fields):
     container = {"name": "main", "image": image} | ({"command": command} if command else {})
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]}
+    spec |= fields
     metadata = {"name": name, "labels": {"node": node}}
     await cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
     await cluster.wait(f"pod/{name}")
@@ -97,3 +98,21 @@ async def test_a_killed_command_closes_only_its_own_sockets(podwire_cluster, sta
     # The response is due just after the kill, so a graceful shutdown would still send it.
     busy[1].write(b"GET /shell?cmd=sleep+4.9 HTTP/1.1\r\nHost: server\r\n\r\n")
     assert [await ending(*each) for each in (idle, busy, other)] == [b"", b"", "open"]
+
+
+async def check_daemon(cluster, daemon, ports):
+    await run_pod(cluster, "client", "busybox", ["sleep", "9999"], hostNetwork=True)
+    streams = [await connect(cluster, "client", port) for port in ports]
+    async with cluster.crash(f"node-1/{daemon}"):
+        for each in streams:
+            assert isinstance(await ending(*each), bytes)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="weave")
+async def test_a_killed_weave_router_closes_its_connections(podwire_cluster):
+    await check_daemon(podwire_cluster, "weave", (6783, 6784))
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="gossip")
+async def test_a_killed_serf_agent_closes_its_connections(podwire_cluster):
+    await check_daemon(podwire_cluster, "gossip", (7373,))

@@ -34,9 +34,9 @@ class HostServer:
         self.close, self.serve_forever = server.close, server.serve_forever
         self._clients = clients
 
-    def abort_clients(self) -> None:
+    def close_clients(self) -> None:
         for writer in self._clients:
-            writer.transport.abort()
+            writer.close()
 
 
 class HostNetwork:
