@@ -9,6 +9,7 @@ import base64
 import functools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.cel.gaps import first_gap
 from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
@@ -160,7 +161,7 @@ class SchemaRules:
     @functools.cached_property
     def warnings(self) -> list[str]:
         """The warnings about stored rules that do not compile."""
-        return list(self._root.warnings(""))
+        return [printable(each) for each in self._root.warnings("")]
 
     def validate(self, value: Object, old: Object | None, *, transitions: bool) -> list[FieldError]:
         """Evaluate an object's rules: those that compare it with the old one, or all others."""
