@@ -9,6 +9,7 @@ from urllib.parse import quote, urlsplit
 
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.http_urls import has_scheme
 from podwire.emulator.cluster.client.status import addresses_of, machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.diagnosis.core.attempt import Client, Destination
@@ -140,7 +141,7 @@ class Targets:
                 f"TO: {label!r} has a scope, which trace does not support; "
                 "use an address that is not link-local"
             )
-        if "://" in label:
+        if has_scheme(label):
             if udp:
                 raise UsageError("TO: a URL cannot be probed with UDP; use HOST:PORT")
             url = _url(label)

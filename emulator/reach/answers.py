@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.dns.names import alias_of_address
 from podwire.emulator.diagnosis.core.objects import (
@@ -105,7 +106,7 @@ def _other_client(lab: Lab, question: Question) -> tuple[str, str, str]:
 
 def _targets(lab: Lab, question: Question) -> list[str]:
     """Return the target for trace; the names of a report become Services' names or addresses."""
-    host, colon, port = question.target.rpartition("://")[2].partition("/")[0].partition(":")
+    host, colon, port = split_url(question.target)[1].partition(":")
     address = address_or_none(host)
     if address is not None and ip_version(address) == 4 and not lab.own_ranges.has(address):
         lab.add_outside(address)

@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 import aiohttp
 from yarl import URL
 
+from podwire.emulator.base.http_urls import with_scheme
 from podwire.emulator.host.oci.core.documents import (
     INDEX_TYPES,
     MANIFEST_TYPES,
@@ -164,7 +165,7 @@ def _proxy(url: str) -> str | None:
     proxy = urllib.request.getproxies().get(scheme)
     if not proxy or is_loopback(host) or urllib.request.proxy_bypass(f"{host}:{port}"):
         return None
-    return proxy if "://" in proxy else f"http://{proxy}"
+    return with_scheme(proxy)
 
 
 class _Server:

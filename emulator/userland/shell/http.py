@@ -9,7 +9,8 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlsplit
 
-from podwire.emulator.base.http_head import Head
+from podwire.emulator.base.http_head import Head, head_lines, join_head, to_bytes, to_text
+from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.net.addr import bracketed
 from podwire.emulator.net.aio.happy_eyeballs import connect_first
 from podwire.emulator.userland.shell.context import whole_number
@@ -46,6 +47,11 @@ class ShortBodyError(Exception):
         self.missing = missing
 
 
+def _escaped_path(rest: str) -> str:
+    path, mark, query = rest.partition("#")[0].partition("?")
+    return quote(to_bytes(path), safe="/%:@!$&'()*+,;=-._~") + mark + query
+
+
 class Url(NamedTuple):
     """A parsed URL; ``target`` is path and query, as in the request line."""
 
@@ -55,17 +61,18 @@ class Url(NamedTuple):
     target: str
 
     @classmethod
-    def parse(cls, text: str) -> Url:
-        """Parse ``[http://]host[:port][/path]``; raises ValueError for a bad host or port."""
-        if "://" not in text:
-            text = f"http://{text}"
-        parts = urlsplit(text)
+    def parse(cls, text: str, to_target: Callable[[str], str] = _escaped_path) -> Url:
+        """Parse ``[http://]host[:port][/path]``; raises ValueError for a bad host or port.
+
+        ``to_target`` converts everything from the path on, which each client does differently.
+        """
+        scheme, authority, rest = split_url(text)
+        parts = urlsplit(f"//{authority}")
         if not parts.hostname:
             raise ValueError(text)
-        port = parts.port or {"https": 443, "telnet": 23}.get(parts.scheme, 80)
-        path = quote(parts.path or "/", safe="/%:@!$&'()*+,;=-._~")
-        target = f"{path}?{parts.query}" if parts.query else path
-        return cls(parts.scheme.lower(), parts.hostname.replace("%25", "%", 1), port, target)
+        port = parts.port or {"https": 443, "telnet": 23}.get(scheme, 80)
+        target = to_target("/" + rest.removeprefix("/"))
+        return cls(scheme, parts.hostname.replace("%25", "%", 1), port, target)
 
     @property
     def authority(self) -> str:
@@ -153,14 +160,15 @@ class Exchange:
         body: bytes = b"",
         *,
         version: str = "1.1",
-    ) -> list[str]:
-        """Send the request; returns its request line and header lines."""
+    ) -> None:
+        """Send the request."""
+        await self.send_lines(head_lines(f"{method} {target} HTTP/{version}", headers), body)
+
+    async def send_lines(self, lines: Sequence[str], body: bytes) -> None:
+        """Send a request whose request line and header lines are exactly these."""
         assert self._writer is not None, "connect first"
-        lines = [f"{method} {target} HTTP/{version}"]
-        lines += [f"{name}: {value}" for name, value in headers]
-        self._writer.write("\r\n".join([*lines, "", ""]).encode("latin-1", "replace") + body)
+        self._writer.write(join_head(lines) + body)
         await self._writer.drain()
-        return lines
 
     async def head(self) -> Head:
         """Read status line and headers, skipping 1xx responses.
@@ -193,7 +201,7 @@ class Exchange:
             line = await self._reader.readline()
         except ValueError:
             raise BadReplyError("line too long") from None
-        return line.decode("latin-1").rstrip("\r\n")
+        return to_text(line).rstrip("\r\n")
 
     async def body(self, method: str, head: Head) -> AsyncIterator[bytes]:
         """Yield the body in pieces; raises ShortBodyError if the connection closes too early."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.http_urls import with_scheme
 from podwire.emulator.host.oci.core.documents import ImageError
 from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY
 from podwire.emulator.host.oci.core.registries import url_origin
@@ -128,7 +129,7 @@ def _endpoint(host: str, url: str, section: object, directory: str) -> Endpoint:
 
 
 def _api_root(url: str, section: Mapping[str, Any]) -> str:
-    full = url if "://" in url else f"https://{url}"
+    full = with_scheme(url, "https")
     url_origin(full)
     parts = urlsplit(full)
     path = posixpath.normpath(f"/{parts.path.lstrip('/')}").rstrip("/")

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_head import WHITESPACE, to_bytes
+from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -148,13 +150,13 @@ async def _parse(ctx: ShellContext, argv: list[str]) -> _Run:
     for letter, value in args.options:
         if letter in "HC":
             name, _, text = value.partition(":") if letter == "H" else ("Cookie", "", value)
-            headers.append((name.strip(), text.strip()))
+            headers.append((name.strip(), text.strip(WHITESPACE)))
         else:
             letters[letter] = value
     if len(operands) != 1:
         raise ValueError("wrong number of arguments")
     address = operands[0]
-    if "/" not in address.partition("://")[2 if "://" in address else 0]:
+    if "/" not in split_url(address)[2]:
         raise ValueError("invalid URL")
     url = Url.parse(address)
     timed = parse_seconds(letters["t"]) if "t" in letters else float("inf")
@@ -174,7 +176,8 @@ async def _parse(ctx: ShellContext, argv: list[str]) -> _Run:
     if "k" in letters:
         sent.insert(0, ("Connection", "Keep-Alive"))
     if "A" in letters:
-        sent.append(("Authorization", f"Basic {base64.b64encode(letters['A'].encode()).decode()}"))
+        login = base64.b64encode(to_bytes(letters["A"])).decode()
+        sent.append(("Authorization", f"Basic {login}"))
     if "p" in letters:
         sent.append(("Content-Length", str(len(body))))
         sent.append(("Content-Type", letters.get("T", "text/plain")))

@@ -23,13 +23,13 @@ _SYNTAX: Final = Syntax(
     "resolve= interface= max-redirs= cacert= referer|e= url= dump-header|D= silent|s show-error|S "
     "verbose|v head|I include|i location|L fail|f insecure|k ipv4|4 ipv6|6 get|G no-buffer|N "
     "http1.0|0 http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h "
-    "version|V noproxy=",
+    "version|V noproxy= path-as-is",
     inert="tcp-nodelay no-keepalive",
     missing="# 1 2 3 : a B C c E J j K l M n P p Q R t U x Y y Z z anyauth basic capath cert "
     "ciphers config connect-to continue-at cookie-jar create-dirs digest dns-servers doh-url "
     "fail-early fail-with-body http2 http2-prior-knowledge http3 keepalive-time key "
     "limit-rate local-port location-trusted manual netrc next ntlm "
-    "oauth2-bearer output-dir parallel path-as-is progress-bar proto proxy raw socks5 "
+    "oauth2-bearer output-dir parallel progress-bar proto proxy raw socks5 "
     "socks5-hostname speed-limit speed-time stderr tls-max tlsv1.2 tlsv1.3 trace "
     "trace-ascii trace-time unix-socket",
 )

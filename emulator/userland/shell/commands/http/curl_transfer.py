@@ -8,10 +8,12 @@ import contextlib
 import posixpath
 import ssl
 import zlib
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urljoin
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_head import WHITESPACE, join_head, to_bytes, to_text
+from podwire.emulator.base.http_urls import resolved
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
 from podwire.emulator.userland.shell.commands.http.curl_body import (
@@ -28,6 +30,7 @@ from podwire.emulator.userland.shell.commands.http.curl_options import (
 )
 from podwire.emulator.userland.shell.commands.http.curl_telnet import session
 from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
+from podwire.emulator.userland.shell.commands.http.targets import curl_redirect, curl_target
 from podwire.emulator.userland.shell.context import (
     ShellContext,
     os_error_text,
@@ -97,11 +100,7 @@ async def perform(ctx: ShellContext, options: Options, transfer: Transfer) -> No
             raise CurlError(47, f"Maximum ({options.max_redirs:.0f}) redirects followed")
         transfer.redirects += 1
         transfer.redirect_s = elapsed_s(ctx, transfer)
-        base = url_text if "://" in url_text else f"http://{url_text}"
-        try:
-            url_text = transfer.url = urljoin(base, location)
-        except ValueError:
-            raise CurlError(3, "URL using bad/illegal format or missing URL") from None
+        url_text = transfer.url = curl_redirect(resolved(url_text, location))
 
 
 async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> None:
@@ -141,7 +140,7 @@ def _log(ctx: ShellContext, options: Options, line: str) -> None:
 def _checked_url(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> Url:
     """Parse a URL; reject its protocol, or a proxy for it, if that is not supported."""
     try:
-        url = Url.parse(text)
+        url = Url.parse(text, partial(curl_target, path_as_is=options.on("path-as-is")))
     except ValueError:
         raise CurlError(3, "URL using bad/illegal format or missing URL") from None
     if url.scheme in _OTHER_SCHEMES:
@@ -161,23 +160,19 @@ async def _send_and_receive(
     body = await _body(ctx, options)
     target = url.target
     if options.on("get") and body.data:
-        target += ("&" if "?" in target else "?") + body.data.decode("latin-1")
+        target += ("&" if "?" in target else "?") + to_text(body.data)
         body = Body(b"")
     if options.upload and target.endswith("/"):
         target += posixpath.basename(options.upload)
     method, headers = _request(ctx, options, url, body)
+    version = "1.0" if options.on("http1.0") else "1.1"
+    lines = [f"{method} {target} HTTP/{version}", *headers]
     transfer.method = method
     transfer.pretransfer_s = elapsed_s(ctx, transfer)
     try:
-        lines = await exchange.send(
-            method,
-            target,
-            headers,
-            body.data,
-            version="1.0" if options.on("http1.0") else "1.1",
-        )
+        await exchange.send_lines(lines, body.data)
         transfer.sent = len(body.data)
-        transfer.request_size += sum(len(line) + 2 for line in lines) + 2 + len(body.data)
+        transfer.request_size += len(join_head(lines)) + len(body.data)
         for line in [*lines, ""]:
             _log(ctx, options, f"> {line}")
         head = await exchange.head()
@@ -312,15 +307,13 @@ async def _body(ctx: ShellContext, options: Options) -> Body:
     return Body(b"")
 
 
-def _request(
-    ctx: ShellContext, options: Options, url: Url, body: Body
-) -> tuple[str, list[tuple[str, str]]]:
-    """The method and the headers."""
+def _request(ctx: ShellContext, options: Options, url: Url, body: Body) -> tuple[str, list[str]]:
+    """Return the method and the header lines."""
     sends = bool(options.data or options.form) and not options.on("get")
     method = "PUT" if options.upload else "POST" if sends else "GET"
     if options.on("head"):
         method = "HEAD"
-    user = base64.b64encode(options.user.encode()).decode()
+    user = base64.b64encode(to_bytes(options.user)).decode()
     own = [
         ("Host", url.authority),
         ("Authorization", f"Basic {user}" if user else ""),
@@ -331,15 +324,34 @@ def _request(
         ("Referer", options.referer),
         ("Cookie", options.cookie),
     ]
-    given = [header.partition(":") for header in options.headers]
-    replaced = {name.strip().lower() for name, _, _ in given}
-    headers = [(name, value) for name, value in own if value and name.lower() not in replaced]
-    headers += [(name.strip(), value.strip()) for name, _, value in given if value.strip()]
+    given = [_given_header(each) for each in options.headers]
+    replaced = {name for name, _ in given}
+    # Only the first Host counts, and it keeps the first place.
+    lines = [line for name, line in given if name == "host"][:1]
+    lines += [f"{name}: {value}" for name, value in own if value and name.lower() not in replaced]
+    lines += [line for name, line in given if name != "host"]
     if sends or options.upload:
-        headers.append(("Content-Length", str(len(body.data))))
+        if "content-length" not in replaced:
+            lines.append(f"Content-Length: {len(body.data)}")
         if body.type and "content-type" not in replaced:
-            headers.append(("Content-Type", body.type))
-    return options.method or method, headers
+            lines.append(f"Content-Type: {body.type}")
+    return options.method or method, [line for line in lines if line]
+
+
+def _given_header(argument: str) -> tuple[str, str]:
+    """Return the lowercase name that ``-H`` replaces, and the line to send, which may be "".
+
+    ``Name:`` only removes curl's own header, and ``Name;`` sends an empty one.
+    """
+    if argument.lower().startswith(("host:", "host;")):
+        return "host", "" if argument.lower() == "host:" else f"Host:{argument[len('Host:') :]}"
+    name, colon, value = argument.partition(":")
+    if colon:
+        return name.lower(), argument if name and value.strip(WHITESPACE) else ""
+    name, semicolon, value = argument.partition(";")
+    if not semicolon:
+        return "", ""
+    return name.lower(), f"{name}:" if name and not value else ""
 
 
 def _note(transfer: Transfer, head: Head) -> None:
@@ -348,7 +360,7 @@ def _note(transfer: Transfer, head: Head) -> None:
     transfer.location = head.get("Location") if 300 <= head.status < 400 else ""
     transfer.retry_after_s = whole_number(head.get("Retry-After")) or 0
     transfer.content_type = head.get("Content-Type")
-    transfer.header_size += sum(len(line) + 2 for line in head.lines) + 2
+    transfer.header_size += len(join_head(head.lines))
 
 
 async def _receive(
@@ -359,7 +371,7 @@ async def _receive(
     method: str,
     head: Head,
 ) -> None:
-    text = "\r\n".join([*head.lines, "", ""]).encode("latin-1", "replace")
+    text = join_head(head.lines)
     if options.dump_header:
         await _put(ctx, "" if options.dump_header == "-" else ctx.path(options.dump_header), text)
     if options.on("fail") and head.status >= 400:

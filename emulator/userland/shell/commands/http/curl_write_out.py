@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from typing import Final
-from urllib.parse import urljoin
+
+from podwire.emulator.base.http_urls import resolved, with_scheme
 
 _ITEM: Final = re.compile(r"%%|%\{([^}]*)\}|\\[nrt]")
 _ESCAPES: Final = {"%%": "%", "\\n": "\n", "\\r": "\r", "\\t": "\t"}
@@ -47,11 +48,8 @@ class Transfer:
 
 
 def _variables(transfer: Transfer) -> dict[str, object]:
-    url = transfer.url if "://" in transfer.url else f"http://{transfer.url}"
-    try:
-        redirect = transfer.location and urljoin(url, transfer.location)
-    except ValueError:
-        redirect = transfer.location
+    url = with_scheme(transfer.url)
+    redirect = transfer.location and resolved(url, transfer.location)
     return {
         "http_code": f"{transfer.status:03d}",
         "response_code": f"{transfer.status:03d}",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.http.wget_busybox import busybox_wget
@@ -38,6 +39,7 @@ Retrieve files via HTTP or FTP
 \t-U STR\t\tUse STR for User-Agent header
 \t-Y on/off\tUse proxy
 """
+_HEADER: Final = re.compile(r"[^:\s]+:[^\n]*", re.ASCII)
 
 
 async def wget(ctx: ShellContext, argv: list[str]) -> int:
@@ -54,6 +56,10 @@ async def wget(ctx: ShellContext, argv: list[str]) -> int:
     if not options.urls:
         ctx.err(COMMAND.usage_for(ctx))
         return 1
+    for header in [] if busybox else options.headers:
+        if header and not _HEADER.fullmatch(header):
+            ctx.err(f"wget: --header: Invalid header ‘{header}’.\n")
+            return 2
     status = 0
     log = Buffer()
     inner = ctx.redirected(stderr=log) if options.log_file else ctx

@@ -35,7 +35,7 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
     """Retrieve a URL and return the exit status."""
     log = (lambda line: None) if options.quiet else ctx.err
     try:
-        url = parse_url(text)
+        url = parse_url(ctx, text)
         for _ in range(MAX_REDIRECTS):
             server = proxy_for(ctx, options, url) or url
             try:
@@ -52,7 +52,7 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
                 if 300 <= head.status < 400 and location:
                     # busybox has no relative paths: a location without "/" begins with a host.
                     same = location.startswith("/")
-                    url = parse_url(f"{url.authority}{location}" if same else location)
+                    url = parse_url(ctx, f"{url.authority}{location}" if same else location)
                     continue
                 if head.status >= 400:
                     raise FailureError(1, f"server returned error: {head.lines[0]}")

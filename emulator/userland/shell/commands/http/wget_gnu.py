@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import datetime
 from typing import TYPE_CHECKING
-from urllib.parse import urljoin
 
+from podwire.emulator.base.http_urls import resolved, split_url, with_scheme
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
@@ -43,8 +43,8 @@ def _stamp(ctx: ShellContext) -> str:
 async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
     """Retrieve a URL, with retries after timeouts; returns the exit status."""
     log = (lambda line: None) if options.quiet or options.terse else ctx.err
-    shown = text if "://" in text else f"http://{text}"
-    if shown.count("/") < 3:
+    shown = with_scheme(text)
+    if not split_url(shown)[2]:
         shown += "/"
     for attempt in range(1, options.tries + 1):
         again = f"(try:{attempt:2d})  " if attempt > 1 else ""
@@ -68,7 +68,7 @@ async def _gnu_once(
     ctx: ShellContext, options: Options, shown: str, log: Callable[[str], None]
 ) -> None:
     for _ in range(MAX_REDIRECTS):
-        url = parse_url(shown)
+        url = parse_url(ctx, shown)
         proxy = proxy_for(ctx, options, url)
         addresses = await _addresses(ctx, options, proxy or url, log)
         async with await _connect(ctx, options, proxy or url, addresses, log) as exchange:
@@ -80,7 +80,7 @@ async def _gnu_once(
             location = head.get("Location")
             if 300 <= head.status < 400 and location:
                 log(f"Location: {location} [following]\n")
-                shown = _joined(shown, location)
+                shown = resolved(shown, location)
                 log(f"--{_stamp(ctx)}--  {shown}\n")
                 continue
             if head.status >= 400:
@@ -110,14 +110,6 @@ async def _connect(
             return exchange
     # wget retries only after a timeout, not if the connection is refused.
     raise FailureError(4, f"failed: {reason}.", retry=reason == _TIMED_OUT)
-
-
-def _joined(base: str, location: str) -> str:
-    """The absolute URL of a redirect."""
-    try:
-        return urljoin(base if "://" in base else f"http://{base}", location)
-    except ValueError:
-        raise FailureError(1, f"{location}: Invalid host name.\n") from None
 
 
 async def _gnu_save(

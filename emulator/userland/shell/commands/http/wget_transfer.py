@@ -8,7 +8,9 @@ import posixpath
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
+from podwire.emulator.base.http_head import WHITESPACE, head_lines, to_bytes
 from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
+from podwire.emulator.userland.shell.commands.http.targets import gnu_wget_target
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
@@ -37,10 +39,11 @@ class FailureError(Exception):
         self.retry = retry
 
 
-def parse_url(text: str) -> Url:
+def parse_url(ctx: ShellContext, text: str) -> Url:
     """Parse a URL; raises FailureError if it is invalid or its scheme is not http."""
     try:
-        url = Url.parse(text)
+        # BusyBox sends the rest of the URL unchanged.
+        url = Url.parse(text, str if ctx.style == "busybox" else gnu_wget_target)
     except ValueError:
         raise FailureError(1, f"{text}: Invalid host name.") from None
     if url.scheme == "https" and not HAS_TLS:
@@ -58,7 +61,7 @@ def proxy_for(ctx: ShellContext, options: Options, url: Url) -> Url | None:
         tuple(f".{each.removeprefix('.')}" for each in domains)
     )
     proxy = ctx.env.get("http_proxy")
-    return parse_url(proxy) if proxy and options.uses_proxy and not is_exempt else None
+    return parse_url(ctx, proxy) if proxy and options.uses_proxy and not is_exempt else None
 
 
 async def send_request(
@@ -79,16 +82,17 @@ async def send_request(
             token = base64.b64encode(unquote_to_bytes(login)).decode()
             headers.append(("Proxy-Authorization", f"Basic {token}"))
         headers += [] if busybox else [("Proxy-Connection", "Keep-Alive")]
-    for header in options.headers:
-        name, _, value = header.partition(":")
-        headers.append((name.strip(), value.strip()))
-    body = options.post.encode()
+    body = to_bytes(options.post)
     if body:
         headers.append(("Content-Type", "application/x-www-form-urlencoded"))
         headers.append(("Content-Length", str(len(body))))
+    with_given = _busybox_lines if busybox else _gnu_lines
+    lines = with_given(
+        f"{method} {target} HTTP/1.1", headers, [each for each in options.headers if each]
+    )
     try:
         async with asyncio.timeout(options.timeout_s or GNU_TIMEOUT_S):
-            await exchange.send(method, target, headers, body)
+            await exchange.send_lines(lines, body)
             return method, await exchange.head()
     except TimeoutError:
         text = "download timed out" if busybox else "Read error (Connection timed out) in headers."
@@ -105,6 +109,22 @@ async def send_request(
             else f"Read error ({os_error_text(error)}) in headers."
         )
         raise FailureError(1 if busybox else 4, text, retry=not busybox) from None
+
+
+def _gnu_lines(start: str, own: list[tuple[str, str]], given: list[str]) -> list[str]:
+    """Return the lines of the head; each ``--header`` replaces an earlier header of its name."""
+    by_name = {name.lower(): (name, value) for name, value in own}
+    for header in given:
+        name, _, value = header.partition(":")
+        by_name[name.lower()] = name, value.lstrip(WHITESPACE)
+    return head_lines(start, by_name.values())
+
+
+def _busybox_lines(start: str, own: list[tuple[str, str]], given: list[str]) -> list[str]:
+    """Return the lines of the head; each ``--header`` is sent as written, also if it repeats."""
+    names = {header.partition(":")[0].lower() for header in given}
+    replaced = names - {"connection", "content-length"}
+    return [*head_lines(start, [each for each in own if each[0].lower() not in replaced]), *given]
 
 
 async def save(
