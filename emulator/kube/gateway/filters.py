@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import quote
 
 from podwire.emulator.kube.apimachinery.objects import items
-from podwire.emulator.kube.gateway.matching import prefix_of
+from podwire.emulator.kube.gateway.matching import escaped_path, prefix_of
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -53,7 +52,7 @@ def _new_path(settings: Object, match: Match, path: str) -> str:
     elif "replacePrefixMatch" in modifier:
         path = modifier["replacePrefixMatch"].rstrip("/") + path[len(prefix_of(match.match)) :]
     # A replacement is any text, but must not break the request line or a header.
-    return "/" + quote(path.removeprefix("/"), "/%!$&'()*+,;=:@[]", errors="surrogateescape")
+    return "/" + escaped_path(path.removeprefix("/"))
 
 
 def _modified(headers: _Headers, modifier: Object) -> _Headers:

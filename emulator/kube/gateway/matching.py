@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import parse_qsl, quote, unquote
+from urllib.parse import parse_qsl, quote, unquote_to_bytes
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.regexp import compile_regexp
+from podwire.emulator.base.http_head import to_bytes
+from podwire.emulator.base.http_urls import without_dot_segments
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.gateway.attachment import covers
 from podwire.emulator.kube.gateway.references import Problem
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.gateway.attachment import Listener, Table
     from podwire.emulator.kube.gateway.references import Backend
 
+_SLASHES: Final = re.compile("//+")
 _ESCAPE: Final = re.compile("%[0-9A-Fa-f]{2}")
 # Upstream leaves the rank of regular expressions to each implementation.
 _PATH_RANKS: Final = {"Exact": 2, "RegularExpression": 1}
@@ -33,15 +36,9 @@ class Request(NamedTuple):
 
     @property
     def path(self) -> str:
-        """The path without dot segments, repeated slashes and needless escapes (RFC 3986)."""
-        parts = _canonical(self.target.partition("?")[0]).split("/")
-        kept: list[str] = []
-        for part in parts:
-            if part == "..":
-                del kept[-1:]
-            elif part not in ("", "."):
-                kept.append(part)
-        return "/" + "/".join([*kept, ""] if parts[-1] in ("", ".", "..") else kept)
+        """The path without dot segments and repeated slashes, and with only necessary escapes."""
+        path = escaped_path(_canonical(self.target.partition("?")[0]))
+        return without_dot_segments(_SLASHES.sub("/", f"/{path}"))
 
 
 class Match(NamedTuple):
@@ -63,9 +60,14 @@ class Miss(NamedTuple):
     routes: tuple[Object, ...] = ()
 
 
+def escaped_path(path: str) -> str:
+    """Escape the bytes that a path must not contain (RFC 3986); existing escapes are kept."""
+    return quote(to_bytes(path), "/%!$&'()*+,;=:@[]")
+
+
 def _canonical(path: str) -> str:
     def escape(found: re.Match[str]) -> str:
-        return quote(unquote(found[0], "latin-1"), safe="", encoding="latin-1")
+        return quote(unquote_to_bytes(found[0]), safe="")
 
     return _ESCAPE.sub(escape, path)
 
@@ -79,16 +81,37 @@ def _specificity(hostname: str) -> tuple[bool, int]:
     return not hostname.startswith("*"), len(hostname)
 
 
+def listener_for(table: Table, port: int, host: str) -> Listener | None:
+    """Return the most specific listener for a host name; those that work come first."""
+    host = host.lower().removesuffix(".")
+    found = [each for each in table.listeners if each.port == port and covers(each.hostname, host)]
+    return max(
+        found, key=lambda each: (not each.problem, _specificity(each.hostname)), default=None
+    )
+
+
+def accepts_handshake(table: Table, port: int, server_name: str) -> bool:
+    """Return whether a working listener matches a client's SNI; clients may also send none."""
+    listener = listener_for(table, port, server_name)
+    return not server_name or (listener is not None and not listener.problem)
+
+
+def is_misdirected(table: Table, request: Request, server_name: str) -> bool:
+    """Return whether a request's host belongs to another listener than its connection's SNI."""
+    listener = listener_for(table, request.port, request.host)
+    if not server_name or listener is None or listener.problem:
+        return False
+    return listener is not listener_for(table, request.port, server_name)
+
+
 def match_request(table: Table, request: Request) -> Match | Miss:
     """Return the rule with the highest precedence on the most specific listener."""
     host, port = request.host.lower().removesuffix("."), request.port
-    at_port = [each for each in table.listeners if each.port == port]
-    if not at_port:
+    if not any(each.port == port for each in table.listeners):
         return Miss(Problem("NoListener", f"no listener has port {port}"))
-    for_host = [each for each in at_port if covers(each.hostname, host)]
-    if not for_host:
+    listener = listener_for(table, port, host)
+    if listener is None:
         return Miss(Problem("NoListenerHostname", f"no listener on port {port} serves {host}"))
-    listener = max(for_host, key=lambda each: (not each.problem, _specificity(each.hostname)))
     if problem := table.problem or listener.problem:
         return Miss(problem, listener)
     routes, path = [], request.path
@@ -139,7 +162,9 @@ def _has_details(match: Object, request: Request) -> bool:
         values = [value for key, value in request.headers if key.lower() == name]
         if not values or not _has_value(wanted, ",".join(values)):
             return False
-    query = parse_qsl(request.target.partition("?")[2], keep_blank_values=True)
+    query = parse_qsl(
+        request.target.partition("?")[2], keep_blank_values=True, errors="surrogateescape"
+    )
     first = dict(reversed(query))
     return match.get("method", request.method) == request.method and all(
         name in first and _has_value(wanted, first[name]) for name, wanted in parameters.items()

@@ -12,29 +12,38 @@ import ssl
 import sys
 from asyncio.trsock import TransportSocket
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary
 
 from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web, web_app
 from aiohttp.client_exceptions import ClientConnectorCertificateError, ClientConnectorDNSError
 from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLError
+from aiohttp.client_reqrep import ClientRequest
 from aiohttp.connector import BaseConnector
 from aiohttp.helpers import ceil_timeout
+from aiohttp.http_exceptions import BadHttpMessage, InvalidURLError
+from aiohttp.http_parser import HttpRequestParserPy
+from multidict import CIMultiDict
+from yarl import URL
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_head import END_OF_HEAD, encode_head, to_bytes
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.keepalive import enable_keepalive
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
     from typing import Protocol, TypeVar
 
     from aiohttp.abc import AbstractStreamWriter
     from aiohttp.client import ClientTimeout
     from aiohttp.client_proto import ResponseHandler
-    from aiohttp.client_reqrep import ClientRequest
+    from aiohttp.client_reqrep import ClientResponse
+    from aiohttp.connector import Connection
+    from aiohttp.http_parser import RawRequestMessage
+    from aiohttp.streams import StreamReader
     from aiohttp.tracing import Trace
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
@@ -66,6 +75,14 @@ KEEPALIVE_S = 65.0
 # After the client has half-closed a connection, requests that it sent before are still accepted for
 # this time.
 HALF_CLOSE_S = 0.05
+# The limit of a request line or header in nginx and Apache.
+MAX_LINE_BYTES = 8190
+# The limit of a request's whole head in Go, the most generous of the imitated servers.
+MAX_HEAD_BYTES = 1024 * 1024
+# Go and nginx limit only the size; this bounds the cost of many tiny headers.
+MAX_HEADERS = 10_000
+# As aiohttp's servers had it up to 3.13.
+_READ_BUFFER_BYTES = 64 * 1024
 
 
 class StackConnector(BaseConnector):
@@ -139,6 +156,144 @@ class StackConnector(BaseConnector):
         if req.is_ssl() and isinstance(own := transport.get_extra_info("socket"), TransportSocket):
             self._tls_sockets[protocol] = own
         return protocol
+
+
+class ExactRequest(ClientRequest):
+    """A proxy's ``request_class``: it also sends the bytes of a head that are not UTF-8."""
+
+    async def send(self, conn: Connection) -> ClientResponse:
+        protocol, target = conn.protocol, self.url.raw_path_qs
+        is_ascii = target.isascii() and all(each.isascii() for each in self.headers.values())
+        if not is_ascii and protocol is not None and protocol.transport is not None:
+            # aiohttp can write only UTF-8, so it gets one character for each byte.
+            self.url = URL(f"{self.url.origin()}{_widened(target)}", encoded=True)
+            self.headers = CIMultiDict((name, _widened(v)) for name, v in self.headers.items())
+            protocol.transport = cast("asyncio.Transport", _NarrowingTransport(protocol))
+        return await super().send(conn)
+
+
+def _widened(text: str) -> str:
+    return to_bytes(text).decode("latin-1")
+
+
+class _NarrowingTransport:
+    """Replaces a transport for one write, to undo ``_widened`` in the head that starts it."""
+
+    def __init__(self, protocol: ResponseHandler) -> None:
+        assert protocol.transport is not None
+        self._protocol = protocol
+        self._transport = protocol.transport
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+    def write(self, data: bytes) -> None:
+        self._protocol.transport = self._transport
+        head, end, body = bytes(data).partition(END_OF_HEAD)
+        self._transport.write(head.decode().encode("latin-1") + end + body)
+
+    def writelines(self, parts: Iterable[bytes]) -> None:
+        self.write(b"".join(parts))
+
+
+class _LenientParser(HttpRequestParserPy):
+    """aiohttp's slow parser, which accepts any bytes in a target, and here repeated headers."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._headers_parser._lax = True
+
+    def parse_message(self, lines: list[bytes]) -> RawRequestMessage:
+        message = super().parse_message(lines)
+        for name in (hdrs.HOST, hdrs.CONTENT_LENGTH, hdrs.TRANSFER_ENCODING):
+            if len(message.headers.getall(name, ())) > 1:
+                raise BadHttpMessage(f"Duplicate '{name}' header found.")
+        return message
+
+
+class _RequestParser:
+    """aiohttp's fast parser, until it rejects a request that nginx and Go accept.
+
+    Those are a target with non-ASCII bytes, and a repeated header such as User-Agent.
+    """
+
+    __slots__ = ("_body", "_head", "_max_head_bytes", "_parser", "_protocol")
+
+    def __init__(self, protocol: web.RequestHandler, parser: Any) -> None:
+        self._protocol = protocol
+        self._parser = parser
+        # Each line has aiohttp's limit, but their number is almost unlimited.
+        self._max_head_bytes = MAX_HEAD_BYTES + protocol.max_line_size
+        # The bytes of the incomplete head, and the body of the request before it.
+        self._head = bytearray()
+        self._body: StreamReader | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._parser, name)
+
+    def feed_data(self, data: bytes) -> Any:
+        if self._body is None or self._body.is_eof():
+            self._head += data
+        try:
+            result = self._parser.feed_data(data)
+        except BadHttpMessage as error:
+            if not self._may_be_valid(error):
+                raise
+            self._parser = self._lenient_parser()
+            result = self._parser.feed_data(bytes(self._head))
+        if messages := result[0]:
+            self._head.clear()
+            _, self._body = messages[-1]
+        elif len(self._head) > self._max_head_bytes:
+            self._head.clear()
+            raise BadHttpMessage(f"The request's head exceeds {self._max_head_bytes} bytes.")
+        return result
+
+    def _may_be_valid(self, error: BadHttpMessage) -> bool:
+        if isinstance(self._parser, _LenientParser) or not self._head:
+            return False
+        if isinstance(error, InvalidURLError):
+            return not self._head.isascii()
+        return error.message.startswith("Duplicate")
+
+    def _lenient_parser(self) -> _LenientParser:
+        return _LenientParser(
+            self._protocol,
+            self._protocol._loop,
+            _READ_BUFFER_BYTES,
+            max_line_size=self._protocol.max_line_size,
+            max_field_size=self._protocol.max_field_size,
+            max_headers=MAX_HEADERS,
+            payload_exception=web.RequestPayloadError,
+            auto_decompress=False,
+        )
+
+
+def _accepting_any_bytes(protocol: web.RequestHandler) -> web.RequestHandler:
+    """Let a new connection accept the targets and repeated headers that real servers accept."""
+    # aiohttp has renamed the attribute.
+    name = "_request_parser" if hasattr(protocol, "_request_parser") else "_parser"
+    setattr(protocol, name, _RequestParser(protocol, getattr(protocol, name)))
+    return protocol
+
+
+class ProxyServer(web.Server):
+    """A server that accepts the requests that Go's does, because it may have to pass them on."""
+
+    def __call__(self) -> web.RequestHandler:
+        return _accepting_any_bytes(super().__call__())
+
+
+class ProxyAppRunner(web.AppRunner):
+    """The same for an application."""
+
+    @property
+    def server(self) -> web.Server | None:
+        """The protocol factory, which is all that a site needs of the server."""
+        factory = super().server
+        if factory is None:
+            return None
+        return cast("web.Server", lambda: _accepting_any_bytes(factory()))
 
 
 class StackSite(web.BaseSite):
@@ -253,6 +408,8 @@ class PodServer(web.Server):
     def __init__(self, handler: Handler, error_page: ErrorPage) -> None:
         super().__init__(handler if sys.version_info < (3, 12) else _counted(handler))
         self._error_page = error_page
+        # The limit of the request line and of each header, for new connections.
+        self.max_line_bytes = MAX_LINE_BYTES
 
     def __call__(self) -> web.RequestHandler:
         protocol = _Protocol(
@@ -260,11 +417,15 @@ class PodServer(web.Server):
             loop=self._loop,
             access_log=None,  # type: ignore[arg-type]  # None is "no access log" to aiohttp
             keepalive_timeout=KEEPALIVE_S,
+            max_line_size=self.max_line_bytes,
+            max_field_size=self.max_line_bytes,
+            max_headers=MAX_HEADERS,
+            auto_decompress=False,
         )
         protocol._error_page = self._error_page
         protocol.at_eof = False
         protocol.on_close = None
-        return protocol
+        return _accepting_any_bytes(protocol)
 
 
 class ClientClosedError(Exception):
@@ -291,14 +452,36 @@ async def while_connected(request: web.BaseRequest) -> AsyncIterator[None]:
         protocol.on_close = None
 
 
-class Response(web.Response):
-    """A response without aiohttp's default Server and Content-Type headers."""
+def _is_plain(reason: str, headers: Mapping[str, str]) -> bool:
+    """Report whether aiohttp can write a head: it loses non-UTF-8 bytes, and rejects controls."""
+    return "".join((reason, *headers, *headers.values())).isprintable()
+
+
+def _write_head(writer: Any, status_line: str, headers: Mapping[str, str]) -> None:
+    writer._write(encode_head(status_line, headers.items()))
+    writer._headers_written = True
+
+
+class StreamResponse(web.StreamResponse):
+    """A response with any bytes in its head, and without a default Server and Content-Type."""
+
+    async def _write_headers(self) -> None:
+        if _is_plain(self.reason, self.headers):
+            await super()._write_headers()
+            return
+        assert self._req is not None
+        status_line = "HTTP/{}.{} {} {}".format(*self._req.version, self.status, self.reason)
+        _write_head(self._payload_writer, status_line, self.headers)
 
     async def _prepare_headers(self) -> None:
         added = [name for name in (hdrs.SERVER, hdrs.CONTENT_TYPE) if name not in self.headers]
         await super()._prepare_headers()
         for name in added:
             self.headers.popall(name, None)
+
+
+class Response(StreamResponse, web.Response):
+    """The same for a response whose body is known."""
 
 
 class ExactResponse(web.StreamResponse):
@@ -313,7 +496,11 @@ class ExactResponse(web.StreamResponse):
         writer = self._payload_writer = request._payload_writer
         if "Transfer-Encoding" in self.headers and not self._must_be_empty_body:
             writer.enable_chunking()
-        await writer.write_headers(f"HTTP/1.1 {self.status} {self.reason}", self._headers)
+        status_line = f"HTTP/1.1 {self.status} {self.reason}"
+        if _is_plain(self.reason, self.headers):
+            await writer.write_headers(status_line, self._headers)
+        else:
+            _write_head(writer, status_line, self.headers)
         return writer
 
 

@@ -4,10 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_urls import authority_of, origin_form
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.gateway.attachment import ANY_HOST
 from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
-from podwire.emulator.kube.gateway.matching import Miss, Request, match_request
+from podwire.emulator.kube.gateway.matching import (
+    Miss,
+    Request,
+    accepts_handshake,
+    is_misdirected,
+    match_request,
+)
 from podwire.emulator.userland.nginx.core.response import Forward
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 
@@ -21,12 +29,16 @@ if TYPE_CHECKING:
 
 CONNECT_TIMEOUT_S: Final = 5.0
 READ_TIMEOUT_S: Final = 60.0
+# Unlike nginx, the proxy treats hop-by-hop headers as the standard says.
+_FORWARDING: Final = Forwarding()
 _HEAD: Final = """\
 # Written by the Gateway's proxy, which matches routes itself; changes are lost.
 events { worker_connections 16384; }
 http {
   server_tokens off;
   client_max_body_size 0;
+  large_client_header_buffers 4 1m;
+  ignore_invalid_headers off;
   proxy_set_header Host $http_host;
   proxy_redirect off;
   log_format gateway '$remote_addr [$time_local] "$request" $status $body_bytes_sent $host \
@@ -70,11 +82,19 @@ class Router:
             for each in rule
         }
 
+    def serves_name(self, port: int, server_name: str) -> bool:
+        """Return whether a TLS handshake with this SNI may succeed."""
+        return self._table is not None and accepts_handshake(self._table, port, server_name)
+
     def handle(self, visit: Visit) -> Outcome:
         """Return the response, or the request to a backend; the access log names the cause."""
         request = _request_of(visit)
         if self._table is None:
             return visit.fail(404)
+        server_name = visit.value("ssl_server_name")
+        if is_misdirected(self._table, request, server_name):
+            visit.set_variable("route", f"the TLS server name {server_name} has another listener")
+            return visit.fail(421)
         match = match_request(self._table, request)
         if isinstance(match, Miss):
             visit.set_variable("route", match.problem.message)
@@ -109,6 +129,7 @@ class Router:
             tries=0,
             retry_on=frozenset(("error", "timeout")),
             ends_with_client=True,
+            responses=_FORWARDING,
         )
 
 
@@ -124,20 +145,20 @@ def by_weight(backends: Sequence[Backend], draw: int) -> Backend | None:
 
 def _request_of(visit: Visit) -> Request:
     request = visit.request
-    target = request.target
-    if not target.startswith("/"):  # the absolute form, with scheme and host
-        target = "/" + target.partition("://")[2].partition("/")[2]
+    target = origin_form(request.target)
     host = visit.host or request.server[0]
     return Request(request.server[1], host, target, request.method, request.headers)
 
 
 def _forwarded(visit: Visit) -> tuple[tuple[str, str], ...]:
     request = visit.request
+    host = authority_of(request.target) or request.header("Host")
     own = {
+        "host": host,
         "x-forwarded-for": visit.value("proxy_add_x_forwarded_for"),
-        "x-forwarded-host": request.header("Host"),
+        "x-forwarded-host": host,
         "x-forwarded-port": str(request.server[1]),
         "x-forwarded-proto": visit.value("scheme"),
     }
-    kept = [each for each in request.headers if each[0].lower() not in own]
-    return (*kept, *((name.title(), value) for name, value in own.items()))
+    kept = [each for each in _FORWARDING.apply(request.headers) if each[0].lower() not in own]
+    return (*kept, *((name.title(), value) for name, value in own.items() if value))

@@ -41,8 +41,8 @@ class _Proxy:
         for informer in (*self._informers.values(), secrets):
             informer.add_handler(lambda *_: self._changed.set())
         self._certificates = Certificates(secrets.lister)
-        self._router = Router()
-        self._master = Master(ctx, NGINX_VERSION, CONFIG, "", self._router.handle)
+        self._router = router = Router()
+        self._master = Master(ctx, NGINX_VERSION, CONFIG, "", router.handle, router.serves_name)
         self._written: dict[str, bytes] = {}
 
     async def run(self) -> int:

@@ -8,7 +8,13 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.go.durations import parse_duration_s
-from podwire.emulator.userland.workloads.go_program import listen_and_serve, text_response
+from podwire.emulator.base.http_head import WHITESPACE
+from podwire.emulator.userland.workloads.go_program import (
+    header_map,
+    json_bytes,
+    listen_and_serve,
+    text_response,
+)
 from podwire.emulator.userland.workloads.httpd import Response, client_of
 from podwire.emulator.userland.workloads.image import Image
 
@@ -56,21 +62,21 @@ async def echo_basic(ctx: ContainerContext) -> int:
 
 
 def _echo(ctx: ContainerContext, request: web.BaseRequest, port: str) -> web.StreamResponse:
-    headers = {name.title(): request.headers.getall(name) for name in request.headers}
+    headers = header_map(request)
     document = {
         "path": request.raw_path,
-        "host": headers.pop("Host", [""])[0],
+        "host": request.headers.get("Host", ""),
         "method": request.method,
         "proto": f"HTTP/{request.version.major}.{request.version.minor}",
-        "headers": dict(sorted(headers.items())),
+        "headers": headers,
         "httpPort": port,
         **{key: ctx.env.get(name, "") for key, name in _IDENTITY.items()},
     }
-    response = Response(body=json.dumps(document, indent=1).encode(), headers=_JSON)
+    response = Response(body=json_bytes(document, indent=1), headers=_JSON)
     for entry in ",".join(headers.get("X-Echo-Set-Header", ())).split(","):
-        name, _, value = entry.strip().partition(":")
+        name, _, value = entry.strip(WHITESPACE).partition(":")
         if name:
-            response.headers.add(name, value.strip())
+            response.headers.add(name, value.strip(WHITESPACE))
     return response
 
 

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import WSMsgType, web
 
+from podwire.emulator.base.http_forwarding import canonical_name
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import (
@@ -96,14 +98,14 @@ async def echo_server(ctx: ContainerContext) -> int:
             "",
             f"Host: {host}",
             *(
-                f"{name.title()}: {value}"
+                f"{canonical_name(name)}: {value}"
                 for name, value in request.headers.items()
                 if name.lower() != "host"
             ),
             "",
             "",
         ]
-        answer = "\n".join(lines).encode() + (body or await body_of(request))
+        answer = to_bytes("\n".join(lines)) + (body or await body_of(request))
         return Response(body=answer, headers={"Content-Type": "text/plain"})
 
     port = int(ctx.env.get("PORT") or "8080")

@@ -5,10 +5,10 @@ from __future__ import annotations
 import html
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from podwire.emulator.base.http_head import to_bytes, to_text
 from podwire.emulator.net.addr import without_port
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
@@ -50,7 +50,7 @@ def _request_lines(request: web.BaseRequest) -> dict[str, str]:
         "client_address": peer_of(request)[0],
         "method": request.method,
         "real path": request.raw_path,
-        "query": urlsplit(request.raw_path).query,
+        "query": request.raw_path.partition("?")[2],
         "request_version": f"{version.major}.{version.minor}",
         "request_scheme": "http",
         "request_uri": f"http://{host}:{PORT}{request.raw_path}",
@@ -119,13 +119,13 @@ def _program(tag: str) -> Program:
         """Show each request on port 8080."""
 
         async def handle(request: web.BaseRequest) -> web.StreamResponse:
-            body = (await body_of(request)).decode("utf-8", "replace")
+            body = to_text(await body_of(request))
             if old:
                 text = old_page(request, body)
             else:
                 text = page(request, body, ctx.env, ctx.hostname, server)
             headers = {"Content-Type": "text/plain", "Server": "echoserver"}
-            return web.Response(body=text.encode(), headers=headers)
+            return web.Response(body=to_bytes(text), headers=headers)
 
         return await listen_and_serve(ctx, handle, PORT, is_dual=False)
 

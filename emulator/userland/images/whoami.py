@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import (
     flag_value,
+    header_lines,
+    header_map,
+    json_bytes,
     listen_and_serve,
     text_response,
 )
@@ -30,8 +32,7 @@ async def whoami(ctx: ContainerContext) -> int:
             return Response(status=200)
         if request.path == "/api":
             return Response(
-                body=json.dumps(_document(ctx, request, name), separators=(",", ":")).encode()
-                + b"\n",
+                body=json_bytes(_document(ctx, request, name)) + b"\n",
                 headers={"Content-Type": "application/json"},
             )
         return text_response(_text(ctx, request, name))
@@ -44,7 +45,7 @@ def _document(ctx: ContainerContext, request: web.BaseRequest, name: str) -> dic
     return {
         "hostname": ctx.hostname,
         "ip": list(ctx.addresses),
-        "headers": {key.title(): [value] for key, value in request.headers.items()},
+        "headers": header_map(request),
         "url": request.raw_path,
         "host": request.headers.get("Host", ""),
         "method": request.method,
@@ -61,11 +62,7 @@ def _text(ctx: ContainerContext, request: web.BaseRequest, name: str) -> str:
     lines.append(f"RemoteAddr: {client_of(request)}")
     lines.append(f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}")
     lines.append(f"Host: {request.headers.get('Host', '')}")
-    lines += [
-        f"{key.title()}: {value}"
-        for key, value in sorted(request.headers.items())
-        if key.lower() != "host"
-    ]
+    lines += header_lines(request)
     return "\n".join(lines) + "\n\n"
 
 

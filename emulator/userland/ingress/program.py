@@ -35,7 +35,11 @@ from podwire.emulator.userland.ingress.core.rules import (
     status_addresses,
     watches_without_class,
 )
-from podwire.emulator.userland.ingress.core.settings import CONFIG_MAP, config_map_warnings
+from podwire.emulator.userland.ingress.core.settings import (
+    CONFIG_MAP,
+    config_map_warnings,
+    switches,
+)
 from podwire.emulator.userland.ingress.core.template import (
     CERTIFICATES,
     FAKE_CERTIFICATE,
@@ -173,13 +177,15 @@ class IngressController:
         hosts = read_hosts(ours, self._known, self._defaults)
         before = self._certificates
         certificates = self._write_certificates(dict.fromkeys(host.secret for host in hosts))
-        text = configuration(hosts, certificates)
+        directives = switches(self._defaults)
+        text = configuration(hosts, certificates, directives)
         if text == self._text and self._certificates == before:
             return False
         self._text = text
         if self._problem(text):
             ours = self._sound(ours, certificates)
-            text = configuration(read_hosts(ours, self._known, self._defaults), certificates)
+            hosts = read_hosts(ours, self._known, self._defaults)
+            text = configuration(hosts, certificates, directives)
         self._served = {key_of(each): None for each in ours}
         self._ctx.files.write(CONFIG, text.encode())
         return True

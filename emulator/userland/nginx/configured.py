@@ -91,6 +91,7 @@ class ConfiguredSite:
         self._table = Connections(site.config)
         self._bodies = Bodies()
         self.addresses = [(each.host, each.port) for each in site.config.sockets]
+        self.max_line_bytes = site.max_line_bytes()
         self.ipv6_only = {*self.addresses} - site.config.dual_stack
         secure = {each.port for each in site.config.secure}
         self.secure = [each for each in self.addresses if each[1] in secure]
@@ -307,9 +308,7 @@ class ConfiguredSite:
             attempt.connected = f"{clock.time() - began_s:.3f}"
             doing = "reading response header from upstream"
             async with asyncio.timeout(forward.read_s):
-                headers = [
-                    (name, connections.printable(value)) for name, value in request_headers(visit)
-                ]
+                headers = request_headers(visit)
                 body = visit.body if forward.send_body else b""
                 await exchange.send(
                     forward.method, forward.target, headers, body, version=forward.version
@@ -343,7 +342,7 @@ class ConfiguredSite:
         exchange: Exchange,
         head: Head,
     ) -> web.StreamResponse | Response | Forward:
-        found = relayed(visit, head.status, head.reason, head.headers)
+        found = relayed(visit, forward, head.status, head.reason, head.headers)
         if not isinstance(found, Response) or found.body is not None:
             return found
         attempt = visit.attempts[-1]
@@ -435,5 +434,7 @@ def _tls_of(transport: asyncio.BaseTransport | None) -> tuple[str, str, str]:
     secure = transport.get_extra_info("ssl_object") if transport else None
     if secure is None:
         return ("", "", "")
+    from podwire.emulator.userland.nginx.secure import server_name_of
+
     cipher = secure.cipher()
-    return (secure.version() or "TLS", cipher[0] if cipher else "", "")
+    return (secure.version() or "TLS", cipher[0] if cipher else "", server_name_of(secure))

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, cast
 from aiohttp import web
 from multidict import CIMultiDict
 
-from podwire.emulator.base.http_head import END_OF_HEAD
+from podwire.emulator.base.http_head import END_OF_HEAD, encode_head, to_text
 from podwire.emulator.net.aio.stack_http import KEEPALIVE_S, ExactResponse
 from podwire.emulator.userland.nginx.core.request_head import (
     MAX_HEAD_BYTES,
@@ -39,21 +39,12 @@ MAX_SEPARATE_HEADS: Final = 16
 
 def head_of(request: web.BaseRequest) -> RequestHead:
     """Convert the head of a request that aiohttp parsed."""
-    headers = tuple(
-        (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
-        for name, value in request.raw_headers
-    )
+    headers = tuple((to_text(name), to_text(value)) for name, value in request.raw_headers)
     values = {name.lower(): value for name, value in reversed(headers)}
     protocol = "HTTP/{}.{}".format(*request.version)
     return RequestHead(
         request.method, request.raw_path, protocol, headers, values, request.keep_alive
     )
-
-
-def printable(value: str) -> str:
-    """Replace what a header value cannot contain: line ends, NUL and invalid UTF-8."""
-    text = value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
-    return text.replace("\r", " ").replace("\n", " ").replace("\0", " ")
 
 
 def has_body(method: str, reply: Response) -> bool:
@@ -80,8 +71,7 @@ def encode(method: str, reply: Response, files: Files) -> tuple[bytes, bytes] | 
 def _encode_head(status: int, reason: str, headers: Headers) -> bytes | None:
     if status == NO_ANSWER or any(name.lower() == "transfer-encoding" for name, _ in headers):
         return None
-    fields = (printable(f"{name}: {value}") for name, value in headers)
-    return "\r\n".join((f"HTTP/1.1 {status} {reason}", *fields, "\r\n")).encode()
+    return encode_head(f"HTTP/1.1 {status} {reason}", headers)
 
 
 async def content(reply: Response, files: Files) -> AsyncIterator[bytes]:
@@ -100,7 +90,7 @@ async def stream(
     """Send a response through aiohttp."""
     response = ExactResponse(reply.status, reply.reason, keep_alive=reply.keep_alive)
     for name, value in reply.headers:
-        response.headers.add(name, printable(value))
+        response.headers.add(name, value)
     await request.writer.drain()  # a client that does not read must not fill the buffer
     await response.prepare(request)
     if has_body(request.method, reply):

@@ -9,6 +9,7 @@ import weakref
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
+from podwire.emulator.net.aio.stack_http import MAX_LINE_BYTES
 from podwire.emulator.userland.nginx.connections import ClientConnections
 from podwire.emulator.userland.nginx.default_site import DefaultSite
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, DEFAULT_SERVER, with_ipv6
@@ -18,7 +19,7 @@ from podwire.emulator.userland.workloads.httpd import HttpService
 if TYPE_CHECKING:
     import asyncio
     import ssl
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from aiohttp import web
 
@@ -58,6 +59,7 @@ class Master:
         "_config",
         "_content",
         "_extra",
+        "_serves_name",
         "_service",
         "_site",
         "_version",
@@ -79,7 +81,10 @@ class Master:
         config: str,
         extra: str,
         content: Content | None = None,
+        serves_name: Callable[[int, str], bool] = lambda port, name: True,
     ) -> None:
+        """A TLS handshake fails if ``serves_name`` is false for its port and its SNI."""
+        self._serves_name = serves_name
         self.ctx = ctx
         self._content = content
         self._version = version
@@ -126,6 +131,8 @@ class Master:
             self._emergency(what)
             return False
         self._site = site
+        configured = 0 if isinstance(site, DefaultSite) else site.max_line_bytes
+        self._service.limit_lines(configured or MAX_LINE_BYTES)
         return True
 
     def _tls_at(self, address: tuple[str, int]) -> ssl.SSLContext:
@@ -134,7 +141,9 @@ class Master:
 
         def choose(name: str) -> ssl.SSLContext | None:
             site = self._site
-            return None if isinstance(site, DefaultSite) else site.certificate(address, name)
+            if isinstance(site, DefaultSite) or not self._serves_name(address[1], name):
+                return None
+            return site.certificate(address, name)
 
         return choosing_context(choose)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ssl
+import weakref
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.workloads.tls_files import tls_context
@@ -21,6 +22,8 @@ _NO_FILE: Final = (
     "fopen({}, r) error:10000080:BIO routines::no such file)"
 )
 _NO_PEM: Final = "PEM_read_bio_{}() failed (SSL: error:0480006C:PEM routines::no start line{})"
+# Python does not expose a client's SNI after the handshake.
+_server_names: Final[weakref.WeakKeyDictionary[ssl.SSLObject, str]] = weakref.WeakKeyDictionary()
 
 
 def load_certificates(config: Config, files: Files) -> dict[Server, ssl.SSLContext]:
@@ -65,6 +68,11 @@ def _read(files: Files, path: str, directive: Directive, what: str) -> bytes:
         raise directive.error(text) from None
 
 
+def server_name_of(connection: ssl.SSLObject) -> str:
+    """Return the name that the client sent in its handshake (SNI), or ""."""
+    return _server_names.get(connection, "")
+
+
 def choosing_context(choose: Choose) -> ssl.SSLContext:
     """A context that takes the certificate of another one, by the name a client asks for.
 
@@ -72,9 +80,13 @@ def choosing_context(choose: Choose) -> ssl.SSLContext:
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 
-    def by_name(connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> None:
-        if (found := choose((name or "").lower())) is not None:
-            connection.context = found
+    def by_name(connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
+        _server_names[connection] = name or ""
+        found = choose((name or "").lower())
+        if found is None:
+            return ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME if name else None
+        connection.context = found
+        return None
 
     with contextlib.suppress(ValueError):  # a Python whose OpenSSL has no such names
         context.sni_callback = by_name

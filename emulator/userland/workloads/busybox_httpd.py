@@ -7,6 +7,7 @@ import email.utils
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
 from podwire.emulator.userland.workloads.web_site import path_of, type_of
@@ -105,4 +106,4 @@ def _respond(ctx: ContainerContext, home: str, request: web.BaseRequest) -> web.
 
 def _error(status: int, name: str, text: str) -> web.Response:
     page = _PAGE.format(status, name, text)
-    return Response(status=status, body=page.encode(), headers={"Content-type": "text/html"})
+    return Response(status=status, body=to_bytes(page), headers={"Content-type": "text/html"})

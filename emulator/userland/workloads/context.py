@@ -79,8 +79,8 @@ class ContainerContext:
 
     def print(self, line: str) -> None:
         """Write one line to standard output."""
-        self.stdout.write(line.encode() + b"\n")
+        self.stdout.write(line.encode("utf-8", "surrogateescape") + b"\n")
 
     def print_error(self, line: str) -> None:
         """Write one line to standard error."""
-        self.stderr.write(line.encode() + b"\n")
+        self.stderr.write(line.encode("utf-8", "surrogateescape") + b"\n")

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import join_host_port, unmapped_host
-from podwire.emulator.net.aio.stack_http import PodServer
+from podwire.emulator.net.aio.stack_http import MAX_LINE_BYTES, PodServer
 from podwire.emulator.net.aio.stack_http import Response as Response
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 
@@ -58,6 +58,10 @@ class HttpService:
         self._listeners: dict[tuple[str, int], asyncio.AbstractServer] = {}
         # Which of them speak TLS.
         self._secure: dict[tuple[str, int], None] = {}
+
+    def limit_lines(self, max_line_bytes: int) -> None:
+        """Set the limit of the request line and of each header, for new connections."""
+        self._server.max_line_bytes = max_line_bytes
 
     async def listen(
         self,
@@ -116,12 +120,14 @@ async def serve_until_stopped(
     host: str = "::",
     extra_ports: tuple[int, ...] = (),
     tls: ssl.SSLContext | None = None,
+    max_line_bytes: int = MAX_LINE_BYTES,
 ) -> None:
     """Serve until ``ctx.stop`` is set, over TLS if ``tls`` is a server's context.
 
     Raises OSError if a port cannot be bound.
     """
     service = HttpService(ctx.network, handler, error_page, tls=tls)
+    service.limit_lines(max_line_bytes)
     try:
         await service.listen((host, each) for each in (port, *extra_ports))
         await ctx.stop.wait()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from aiohttp import HttpVersion11
 
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.workloads.httpd import Response, peer_of
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ def node_response(
     """The response after ``writeHead``: Node does not know its length then, so it is chunked."""
     given = {"Date": email.utils.formatdate(ctx.clock.time(), usegmt=True)}
     given["Connection"] = "keep-alive" if request.keep_alive else "close"
-    response = Response(status=status, headers=given, body=text.encode())
+    response = Response(status=status, headers=given, body=to_bytes(text))
     if request.version >= HttpVersion11:
         response.enable_chunked_encoding()
     else:

@@ -9,6 +9,8 @@ import re
 from typing import Final
 from urllib.parse import unquote
 
+from podwire.emulator.base.http_urls import origin_form
+
 MONTHS: Final = (
     *("Jan", "Feb", "Mar", "Apr", "May", "Jun"),
     *("Jul", "Aug", "Sep", "Oct", "Nov", "Dec"),
@@ -44,14 +46,11 @@ def _log_second(unix_s: int) -> str:
 
 def path_of(target: str) -> str | None:
     """The path of a request target with ``..`` resolved; None if it leaves the document root."""
-    path = target.partition("?")[0]
-    if not path.startswith("/"):
-        # RFC 9112 section 3.2.2: the absolute form also has scheme and host.
-        path = "/" + path.partition("://")[2].partition("/")[2]
+    path = "/" + origin_form(target).partition("?")[0].removeprefix("/")
     if "%" not in path and "/." not in path and "//" not in path:
         return path
     depth = 0
-    for part in (path := unquote(path)).split("/"):
+    for part in (path := unquote(path, errors="surrogateescape")).split("/"):
         depth += {"": 0, ".": 0, "..": -1}.get(part, 1)
         if depth < 0:
             return None

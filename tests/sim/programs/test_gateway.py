@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import ssl
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +30,7 @@ from tests.support.gateways import (
     route,
     rule,
 )
+from tests.support.programs.wire_heads import Message, exchange
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -123,6 +125,52 @@ async def test_a_gateway_routes_filters_and_terminates_tls(podwire_cluster: Clus
     assert await status(cluster, ROUTES, "r") == {"parents": []}
     for each in (DEPLOYMENTS, SERVICES):
         assert (await cluster._api.client.list(each, namespace=PROXY_NAMESPACE)).items == []
+
+
+async def test_a_gateway_matches_sni_and_host_to_one_listener(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    exact, first = https("exact", hostname="a.wild.test")
+    wild, second = https("wild", hostname="*.wild.test")
+    any_host, third = https("any")
+    site = filter_of("RequestHeaderModifier", set=[{"name": "X-Site", "value": "Łódź"}])
+    shop = route("r", rule("shop", filters=[site]))
+    await settle(cluster, *echo("shop"), first, second, third, gateway("edge", exact, wild), shop)
+    ip = (await status(cluster, GATEWAYS, "edge"))["addresses"][0]["value"]
+
+    async def send(server_name: str, host: str, *more: tuple[bytes, bytes]) -> bytes:
+        """Send a request; with an address as the name, the client sends no SNI."""
+        headers = [(b"Host", host.encode()), (b"Connection", b"close"), *more]
+        connecting = cluster.network("shop").open_connection(
+            ip, 8443, ssl=trusting(), server_hostname=server_name
+        )
+        return await exchange(connecting, Message(b"GET / HTTP/1.1", headers))
+
+    async def check(*cases: tuple[str, str, int]) -> None:
+        for server_name, host, expected in cases:
+            assert int((await send(server_name, host)).split()[1]) == expected, (server_name, host)
+
+    await check(
+        ("A.wild.test", "a.WILD.test:8443", 200),
+        ("b.wild.test", "c.d.wild.test", 200),
+        ("b.wild.test", "a.wild.test", 421),
+        ("a.wild.test", "b.wild.test", 421),
+        ("a.wild.test", "other.test", 404),
+        (ip, "a.wild.test", 200),
+        (ip, "b.wild.test", 200),
+    )
+    with pytest.raises((ssl.SSLError, ConnectionResetError)):
+        await send("wild.test", "a.wild.test")
+    echoed = await send("a.wild.test", "a.wild.test", (b"Cookie", b"c" * 90_000))
+    assert '"Łódź"'.encode() in echoed
+    assert b"c" * 90_000 in echoed
+
+    await settle(cluster, gateway("edge", exact, wild, any_host))
+    await check(
+        ("wild.test", "other.test", 200),
+        ("wild.test", "a.wild.test", 421),
+        ("a.wild.test", "other.test", 421),
+        (ip, "a.wild.test", 200),
+    )
 
 
 @pytest.mark.podwire(time="virtual", seed=7, nodes=2, ip_family="dual")

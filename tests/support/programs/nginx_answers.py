@@ -223,9 +223,13 @@ class RealServer(Server):
             time.sleep(0.01)
         raise AssertionError(f"nginx does not serve {wanted}: {log.read_text()}")
 
+    def port(self, placeholder: str) -> int:
+        """The free port that replaces one of PORTS."""
+        return int(self._ports[placeholder])
+
     def ask(self, port: str, request: bytes) -> bytes:
         request = self._own(request.decode()).encode()
-        with socket.create_connection(("127.0.0.1", int(self._ports[port])), DEADLINE_S) as client:
+        with socket.create_connection(("127.0.0.1", self.port(port)), DEADLINE_S) as client:
             client.sendall(request)
             answer = b"".join(iter(lambda: client.recv(65536), b""))
         return self._own(answer.decode("latin-1"), back=True).encode("latin-1")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core import netexec as texts
@@ -197,7 +198,7 @@ class _NetExec:
         headers = {"Location": target}
         if body:
             headers["Content-Type"] = "text/html; charset=utf-8"
-        return Response(status=status, headers=headers, body=body.encode())
+        return Response(status=status, headers=headers, body=to_bytes(body))
 
     async def _shell(self, command: str) -> web.Response:
         log(self._ctx, f"GET /shell?cmd={command}")

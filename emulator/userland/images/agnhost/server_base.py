@@ -6,10 +6,11 @@ import asyncio
 import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
-from urllib.parse import parse_qs, parse_qsl, urlsplit
+from urllib.parse import parse_qs, parse_qsl
 
 from podwire.emulator.base.waits import run_until_set
 from podwire.emulator.net.addr import join_host_port, unmapped_host
+from podwire.emulator.net.aio.stack_http import MAX_HEAD_BYTES
 from podwire.emulator.userland.images.agnhost.core.go_text import log_line
 from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import (
@@ -47,7 +48,7 @@ def fatal(ctx: ContainerContext, text: str) -> int:
 
 def query_of(request: web.BaseRequest) -> dict[str, str]:
     """The first value of each parameter in the URL."""
-    found = parse_qs(urlsplit(request.raw_path).query, keep_blank_values=True)
+    found = parse_qs(request.raw_path.partition("?")[2], keep_blank_values=True)
     return {name: values[0] for name, values in found.items()}
 
 
@@ -95,7 +96,9 @@ async def serve(
 ) -> int:
     """Serve HTTP until the container is stopped; 1, with a line in the log, if it cannot listen."""
     try:
-        await serve_until_stopped(ctx, handler, port, host=listen_host(host), tls=tls)
+        await serve_until_stopped(
+            ctx, handler, port, host=listen_host(host), tls=tls, max_line_bytes=MAX_HEAD_BYTES
+        )
     except OSError as error:
         return fatal(ctx, listen_failed("tcp", port, error))
     return 0

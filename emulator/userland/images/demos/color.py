@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
@@ -60,7 +61,7 @@ async def color(ctx: ContainerContext) -> int:
             f"{client} {request.method} {request.raw_path} HTTP/{version.major}.{version.minor} "
             f"[{request.headers.get('User-Agent', '')}]"
         )
-        return Response(body=page.encode(), headers={"Content-Type": "text/html; charset=utf-8"})
+        return Response(body=to_bytes(page), headers={"Content-Type": "text/html; charset=utf-8"})
 
     port = int(ctx.env.get("PORT") or "80")
     ctx.print(f"Starting HTTP server (linux/amd64) listening on port {port}.")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.workloads.dockercoins import TAGS, names_of
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
@@ -115,7 +116,7 @@ def _described(error: OSError) -> str:
 def _no_page(request: web.BaseRequest) -> bytes:
     text = request.raw_path.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     line = f"<pre>Cannot {request.method} {text}</pre>"
-    return f"<!DOCTYPE html>\n<title>Error</title>\n{line}\n".encode()
+    return to_bytes(f"<!DOCTYPE html>\n<title>Error</title>\n{line}\n")
 
 
 def _response(status: int, body: bytes, kind: str, **headers: str) -> web.Response:

@@ -14,6 +14,7 @@ from urllib.parse import parse_qs
 from aiohttp import web
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import peer_of
@@ -107,7 +108,7 @@ async def apache(ctx: ContainerContext, roles: tuple[str, str]) -> int:
         if path == "/guestbook.php":
             kind, text = await _run_script(ctx, request.raw_path.partition("?")[2], roles)
             headers = {"X-Powered-By": "PHP/5.6.20", "Content-Type": kind}
-            return web.Response(headers=headers, body=text.encode())
+            return web.Response(headers=headers, body=to_bytes(text))
         target = DOCUMENT_ROOT + ("/index.html" if path == "/" else path or "/")
         if path is not None and ctx.files.exists(target) and not ctx.files.is_dir(target):
             return web.Response(
@@ -119,7 +120,7 @@ async def apache(ctx: ContainerContext, roles: tuple[str, str]) -> int:
             f"{html.escape(path or '/')} was not found on this server.</p>\n</body></html>\n"
         )
         kind = "text/html; charset=iso-8859-1"
-        return web.Response(status=404, headers={"Content-Type": kind}, body=page.encode())
+        return web.Response(status=404, headers={"Content-Type": kind}, body=to_bytes(page))
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         response = await answer(request)

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.net.addr import bracketed, join_host_port, without_port
 from podwire.emulator.userland.images.httpd.core.config import ROOT, load
@@ -51,7 +53,9 @@ PROXY_TIMEOUT_S: Final = 60.0
 _FIELD: Final = re.compile(r"%[<>!,\d]*(?:\{([^}]*)\})?([a-zA-Z%])")
 _LEVELS: Final = ("emerg", "alert", "crit", "error", "warn", "notice", "info", "debug")
 _TOKENS: Final = {"prod": 0, "productonly": 0, "major": 1, "minor": 2, "min": 3, "minimal": 3}
-_HOP_BY_HOP: Final = frozenset(("connection", "keep-alive", "transfer-encoding", "content-length"))
+# mod_proxy sets these itself.
+_REQUESTS: Final = Forwarding(drops=("host", "x-forwarded-for"))
+_RESPONSES: Final = Forwarding(drops=("date", "server"))
 
 
 class _Httpd:
@@ -86,7 +90,7 @@ class _Httpd:
             case _:
                 try:
                     path = self._config.path(place)
-                    self._ctx.files.write(path, f"{line}\n".encode(), append=True)
+                    self._ctx.files.write(path, to_bytes(f"{line}\n"), append=True)
                 except OSError:
                     self._ctx.print_error(line)
 
@@ -205,11 +209,7 @@ class _Httpd:
         place = bracketed(to.host) if to.port == 80 else join_host_port(to.host, to.port)
         here = info.headers.get("host", "")
         headers = [("Host", here if to.preserve_host else place)]
-        headers += [
-            (name, value)
-            for name, value in request.headers.items()
-            if name.lower() not in _HOP_BY_HOP | {"host", "x-forwarded-for"}
-        ]
+        headers += _REQUESTS.apply(request.headers.items())
         before = info.headers.get("x-forwarded-for")
         client = f"{before}, {info.client}" if before else info.client
         headers += [("X-Forwarded-For", client), ("X-Forwarded-Host", here)]
@@ -236,13 +236,12 @@ class _Httpd:
             line = f"AH00957: http: attempt to connect to {place} failed: {reason}"
             return self._site.failure(503, info, ("proxy:error", line))
         content = b"".join(parts)
-        kept = [each for each in head.headers if each[0].lower() not in _HOP_BY_HOP]
+        kept = _RESPONSES.apply(head.headers)
         for at, (name, value) in enumerate(kept):
             if name.lower() == "location":
                 for url, path in to.reverse:
                     if value.startswith(url):
                         kept[at] = (name, f"http://{here}{path}{value[len(url) :]}")
-        kept = [each for each in kept if each[0].lower() not in ("date", "server")]
         return SiteResponse(head.status, [*kept, ("Content-Length", str(len(content)))], content)
 
     async def run(self) -> int:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
+from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.files import file_response
 from podwire.emulator.userland.images.agnhost.server_base import error_response, not_found, query_of
@@ -157,7 +158,7 @@ class _Kuard:
             case ("GET", "healthy" | "ready", ""):
                 status, text = self._probes[name].call(self._ctx.clock.time())
                 return Response(
-                    status=status, body=text.encode(), headers={"Content-Type": "text/plain"}
+                    status=status, body=to_bytes(text), headers={"Content-Type": "text/plain"}
                 )
             case ("GET" | "PUT", "healthy" | "ready", "api"):
                 probe = self._probes[name]

@@ -25,6 +25,11 @@ _FORMATS: Final = {
     "ssl-redirect": _BOOLEAN,
     "force-ssl-redirect": _BOOLEAN,
 }
+# The boolean keys without an annotation, and their directives.
+_SWITCHES: Final = {
+    "enable-underscores-in-headers": "underscores_in_headers",
+    "ignore-invalid-headers": "ignore_invalid_headers",
+}
 # The keys that only the admission webhook reads.
 ALLOW_SNIPPETS: Final = "allow-snippet-annotations"
 STRICT_PATHS: Final = "strict-validate-path-type"
@@ -45,10 +50,21 @@ def effective_options(annotations: Mapping[str, str], data: Mapping[str, str]) -
     return {name: value for name, value in pairs if not value_problem(name, value)}
 
 
+def switches(data: Mapping[str, str]) -> list[str]:
+    """Return the directives of the ``http`` block that the ConfigMap sets."""
+    return [
+        f"{directive} {'on' if data[key] in TRUE else 'off'};"
+        for key, directive in _SWITCHES.items()
+        if data.get(key) in (*TRUE, *FALSE)
+    ]
+
+
 def config_map_warnings(data: Mapping[str, str]) -> Iterator[str]:
     """Yield one line for each key of the ConfigMap that has no effect."""
     for key, value in data.items():
         if problem := value_problem(key, value):
             yield f"the key {key} has no effect: {problem}"
-        elif key not in (*_FORMATS, ALLOW_SNIPPETS, STRICT_PATHS):
+        elif key in _SWITCHES and value not in (*TRUE, *FALSE):
+            yield f"the key {key} has no effect: its value must be true or false"
+        elif key not in (*_FORMATS, *_SWITCHES, ALLOW_SNIPPETS, STRICT_PATHS):
             yield f"the key {key} is not emulated: the built-in Ingress controller does not read it"

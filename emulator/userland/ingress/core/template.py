@@ -57,15 +57,20 @@ def _url(text: str) -> str:
     return quoted(text.replace("$", "%24"))
 
 
-def configuration(hosts: Iterable[Host], certificates: Mapping[str, str]) -> str:
-    """The text of nginx.conf; ``certificates`` are files by the keys of Secrets."""
+def configuration(
+    hosts: Iterable[Host], certificates: Mapping[str, str], directives: Iterable[str] = ()
+) -> str:
+    """The text of nginx.conf; ``certificates`` are files by the keys of Secrets.
+
+    ``directives`` are added to the ``http`` block.
+    """
     hosts = [*hosts]
     backends: dict[str, Backend] = {}
     for host in hosts:
         for rule in host.rules:
             if rule.backend is not None and rule.backend.addresses:
                 backends[rule.backend.name] = rule.backend
-    parts = [_HEAD]
+    parts = [_HEAD, *(f"  {each}\n" for each in directives)]
     for backend in backends.values():
         servers = "".join(f" server {address};" for address in backend.addresses)
         parts.append(f"  upstream {quoted(backend.name)} {{{servers} }}\n")

@@ -47,6 +47,8 @@ used   M,H,S,L   1+  error_log
 used   U         1+  server
 used   U         0   ip_hash least_conn
 used   S         1+  listen server_name
+used   H,S       1   ignore_invalid_headers? underscores_in_headers?
+used   H,S       2   large_client_header_buffers
 used   H,S,L,l   1   root charset
 used   L         1   alias
 used   H,S,L     1+  index proxy_next_upstream resolver
@@ -99,14 +101,13 @@ quiet  H,S,L     1   log_subrequest? max_ranges chunked_transfer_encoding? if_mo
 quiet  H,S,L     1   read_ahead
 quiet  H,S,L     1+  proxy_ignore_headers gzip_types gzip_disable gzip_proxied charset_types
 quiet  H,S,L,l   1   sendfile? gzip?
-quiet  H,S       1   client_header_timeout client_header_buffer_size ignore_invalid_headers?
-quiet  H,S       1   underscores_in_headers? connection_pool_size request_pool_size
+quiet  H,S       1   client_header_timeout client_header_buffer_size
+quiet  H,S       1   connection_pool_size request_pool_size
 quiet  H         1   server_names_hash_max_size server_names_hash_bucket_size map_hash_max_size
 quiet  H         1   map_hash_bucket_size variables_hash_max_size variables_hash_bucket_size
 quiet  H,S,L     1-4 client_body_temp_path open_log_file_cache proxy_temp_path
 quiet  H,S,L     1-2 disable_symlinks keepalive_disable keepalive_timeout open_file_cache
 quiet  H,S,L     2   gzip_buffers output_buffers proxy_buffers
-quiet  H,S       2   large_client_header_buffers
 quiet  H,S,L,s,l 1   rewrite_log? uninitialized_variable_warn?
 quiet  M         2-3 thread_pool
 quiet  U         1-2 zone

@@ -28,11 +28,11 @@ def ordered_headers(
     headers: Headers,
     tail: Headers,
 ) -> Headers:
-    """All headers; empty ones are left out."""
+    """All headers; only those in ``headers``, which a proxied server sent, may be empty."""
     tokens = visit.scope.word("server_tokens", "on") != "off"
     date = email.utils.formatdate(visit.now_s, usegmt=True)
     inside = location.startswith("/") and visit.scope.is_on("absolute_redirect", default=True)
-    found = [
+    own = [
         ("Server", f"nginx/{visit.site.version}" if tokens else "nginx"),
         ("Date", date),
         ("Content-Type", kind),
@@ -42,14 +42,19 @@ def ordered_headers(
         ("Transfer-Encoding", "chunked" if chunked else ""),
         ("Connection", "keep-alive" if keep_alive else "close"),
         ("Location", "" if inside else location),
-        *headers,
     ]
+    found = [*_not_empty(own), *headers]
     visit.sent_headers = tuple(found)
-    found += _expires(visit)
+    added = [*_expires(visit)]
     for each in visit.scope.all("add_header"):
         if visit.status in _GOOD or each.args[2:] == ("always",):
-            found.append((each.args[0], visit.fill(each.args[1])))
-    return tuple((name, value) for name, value in (*found, *tail) if value)
+            name, value = each.args[:2]
+            added.append((name, visit.fill(value)))
+    return (*found, *_not_empty([*added, *tail]))
+
+
+def _not_empty(headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    return [(name, value) for name, value in headers if value]
 
 
 def _absolute(visit: Visit, location: str) -> str:

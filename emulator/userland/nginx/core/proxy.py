@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_urls import origin_form
 from podwire.emulator.net.addr import address_or_none, unbracketed
 from podwire.emulator.userland.nginx.core.arguments import seconds_of
 from podwire.emulator.userland.nginx.core.config import host_and_port
@@ -20,26 +22,25 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.visit import Visit
 
 DEFAULT_TIMEOUT: Final = "60s"
-# Headers that nginx sends by itself; an empty value leaves out the client's.
-_DEFAULTS: Final = {
-    "Host": "$proxy_host",
-    "Connection": "close",
-    "Content-Length": "",
-    "Transfer-Encoding": "",
-    "TE": "",
-    "Keep-Alive": "",
-    "Expect": "",
-    "Upgrade": "",
-}
+# Headers that nginx sets itself, unless ``proxy_set_header`` does.
+_DEFAULTS: Final = {"Host": "$proxy_host", "Connection": "close"}
+# nginx ignores the names in Connection, and knows only some of the hop-by-hop headers.
+_UNKNOWN_TO_NGINX: Final = (
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "trailer",
+)
+_REQUESTS: Final = Forwarding(
+    drops=("host", "expect"), passes=_UNKNOWN_TO_NGINX, obeys_connection=False
+)
+_RESPONSES: Final = Forwarding(passes=(*_UNKNOWN_TO_NGINX, "te", "upgrade"), obeys_connection=False)
 # Headers of the other server that the client does not get, or gets from nginx itself.
 _HIDDEN: Final = frozenset(
     (
         *("date", "server", "x-pad", "x-accel-expires", "x-accel-redirect", "x-accel-limit-rate"),
         *("x-accel-buffering", "x-accel-charset"),
     )
-)
-_OWN: Final = frozenset(
-    ("connection", "keep-alive", "transfer-encoding", "content-length", "content-type")
 )
 
 
@@ -82,6 +83,7 @@ def forward(visit: Visit, directive: Directive, place: Scope) -> Outcome:
         tries=int(scope.word("proxy_next_upstream_tries", "0")),
         retry_on=frozenset(retry.args if retry else ("error", "timeout")),
         ends_with_client=not scope.is_on("proxy_ignore_client_abort", default=False),
+        responses=_RESPONSES,
     )
 
 
@@ -90,11 +92,13 @@ def _target(visit: Visit, path: str, place: Scope, *, dynamic: bool) -> str:
     if dynamic and path:
         return path
     if not path and visit.unchanged:
-        target = visit.request.target
-        return target if target.startswith("/") else "/" + target.split("/", 3)[-1]
+        return origin_form(visit.request.target)
     query = f"?{visit.args}" if visit.args else ""
     if path and visit.in_location and isinstance(place, Location):
-        return path + escaped(visit.uri[len(place.name) :]) + query
+        rest = visit.uri[len(place.name) :]
+        # nginx escapes the path only if it has decoded or changed it.
+        is_raw = visit.unchanged and "%" not in visit.request.target.partition("?")[0]
+        return path + (rest if is_raw else escaped(rest)) + query
     return escaped(visit.uri) + query
 
 
@@ -104,21 +108,19 @@ def request_headers(visit: Visit) -> Headers:
     names = {name.lower() for name, _ in own}
     found = [(name, visit.fill(value)) for name, value in own]
     for name, value in _DEFAULTS.items():
-        if name.lower() in names:
-            continue
-        if name == "Content-Length" and (visit.body or visit.request.header(name)):
-            found.append((name, str(len(visit.body))))
-        else:
+        if name.lower() not in names:
             found.append((name, visit.fill(value)))
-    names |= {name.lower() for name in _DEFAULTS}
+    if "content-length" not in names and (visit.body or visit.has_length):
+        found.append(("Content-Length", str(len(visit.body))))
+    # An empty ``proxy_set_header`` removes a header, but the client's empty headers are sent.
+    found = [(name, value) for name, value in found if value]
     if visit.scope.is_on("proxy_pass_request_headers", default=True):
-        found += [
-            (name, value) for name, value in visit.request.headers if name.lower() not in names
-        ]
-    return tuple((name, value) for name, value in found if value)
+        passed = _REQUESTS.apply(visit.request.headers)
+        found += [(name, value) for name, value in passed if name.lower() not in names]
+    return tuple(found)
 
 
-def relayed(visit: Visit, status: int, reason: str, headers: Headers) -> Outcome:
+def relayed(visit: Visit, request: Forward, status: int, reason: str, headers: Headers) -> Outcome:
     """The answer to the client, for that of the other server; its body follows."""
     scope = visit.scope
     visit.upstream_headers = headers
@@ -129,18 +131,19 @@ def relayed(visit: Visit, status: int, reason: str, headers: Headers) -> Outcome
     hidden -= {each.args[0].lower() for each in scope.all("proxy_pass_header")}
     kept, location, kind, length = [], "", "", None
     for name, value in headers:
+        if name.lower() == "content-length" and value.isascii() and value.isdecimal():
+            length = int(value)
+    for name, value in request.responses.apply(headers):
         match name.lower():
             case "content-type":
                 kind = value
-            case "content-length" if value.isdecimal():
-                length = int(value)
             case "location":
                 changed = _redirect(visit, value)
                 if changed is not None and changed.startswith("/"):
                     location = changed
                 else:
                     kept.append((name, value if changed is None else changed))
-            case other if other not in hidden | _OWN:
+            case other if other not in hidden:
                 kept.append((name, value))
     return visit.response(
         status,

@@ -6,6 +6,8 @@ import functools
 import re
 from typing import Final, NamedTuple
 
+from podwire.emulator.base.http_head import to_text
+
 # Both are below aiohttp's limits, so that its parser alone rejects requests.
 MAX_HEAD_BYTES: Final = 4096
 MAX_HEADERS: Final = 100
@@ -38,7 +40,7 @@ class RequestHead(NamedTuple):
 @functools.lru_cache(maxsize=8)  # probes and polling clients repeat their requests
 def parse_head(data: bytes) -> RequestHead | None:
     """Parse exactly one complete GET or HEAD request; return None for any other input."""
-    found = _REQUEST.fullmatch(data.decode("latin-1"))
+    found = _REQUEST.fullmatch(to_text(data))
     if found is None:
         return None
     method, target, protocol, text = found.groups()

@@ -10,6 +10,8 @@ from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.base.http_forwarding import Forwarding
+
 # The status that closes the connection without an answer.
 NO_ANSWER: Final = 444
 Headers = tuple[tuple[str, str], ...]
@@ -56,6 +58,8 @@ class Forward:
     retry_on: frozenset[str]
     # False with ``proxy_ignore_client_abort on``.
     ends_with_client: bool
+    # Which of the response's headers the client gets.
+    responses: Forwarding
 
     def group(self, addresses: Sequence[str]) -> Upstream:
         """The servers behind a name that was looked up for this request."""

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import json
 import posixpath
+import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.http_urls import authority_of
+from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.config import Listen
 from podwire.emulator.userland.nginx.core.maps import wildcard_of
 from podwire.emulator.userland.nginx.core.template import template
 from podwire.emulator.userland.nginx.core.visit import Visit
 
 if TYPE_CHECKING:
-    import re
     from collections.abc import Callable, Iterator, Mapping
 
     from podwire.emulator.userland.nginx.core.config import Config, Server
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
 
 ACCESS_LOG: Final = "/var/log/nginx/access.log"
 ERROR_LOG: Final = "/var/log/nginx/error.log"
+_VALID_NAME: Final = re.compile(r"[A-Za-z0-9-]+")
 
 
 class Site:
@@ -63,18 +66,37 @@ class Site:
         """Begin with a request."""
         self.requests += 1
         self.accepted = max(self.accepted, request.connection)
-        host = request.header("Host")
-        if "://" in request.target.partition("?")[0]:
-            host = request.target.partition("://")[2].partition("/")[0]
+        host = authority_of(request.target) or request.header("Host")
         if not host.endswith("]"):
             name, colon, port = host.rpartition(":")
             host = name if colon and port.isdecimal() else host
         host = host.lower().removesuffix(".")
         server, match = self.server_for(request.server, host)
+        request = self._without_invalid_headers(request)
         visit = Visit(self, server, request, host or server.name, now_s)
         if match is not None:
             visit.capture(match)
         return visit
+
+    def _without_invalid_headers(self, request: Request) -> Request:
+        """Drop the headers whose names nginx ignores, by the settings of the default server."""
+        odd_names = {name for name, _ in request.headers if not _VALID_NAME.fullmatch(name)}
+        if not odd_names:
+            return request
+        server, _ = self.server_for(request.server, "")
+        if not server.is_on("ignore_invalid_headers", default=True):
+            return request
+        if server.is_on("underscores_in_headers", default=False):
+            odd_names = {
+                name for name in odd_names if not _VALID_NAME.fullmatch(name.replace("_", "-"))
+            }
+        kept = tuple(each for each in request.headers if each[0] not in odd_names)
+        return request._replace(headers=kept)
+
+    def max_line_bytes(self) -> int:
+        """Return the limit of a request line or header, the largest of all servers, or 0."""
+        buffers = (server.one("large_client_header_buffers") for server in self.config.servers)
+        return max((bytes_of(each.args[1]) for each in buffers if each), default=0)
 
     def server_for(
         self, address: tuple[str, int], host: str

@@ -6,6 +6,8 @@ import re
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
+from podwire.emulator.base.http_urls import origin_form
+
 # What NGX_ESCAPE_URI leaves as it is.
 _SAFE: Final = "/!$&'()*+,;=:@-._~[]"
 _BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
@@ -21,14 +23,13 @@ def escaped_word(text: str) -> str:
     return quote(text, safe="/!$'()*,:@-._~[]=?", errors="surrogateescape")
 
 
-def split_target(target: str, *, merge_slashes: bool = True) -> tuple[str, str] | None:
+def split_target(
+    target: str, *, merge_slashes: bool = True, ignores_extra_parents: bool = False
+) -> tuple[str, str] | None:
     """Path, decoded and without ``.`` and ``..``, and arguments; None if nginx rejects it."""
+    target = origin_form(target)
     if not target.startswith("/"):
-        # RFC 9112 section 3.2.2: the absolute form also has scheme and host.
-        _, scheme_end, rest = target.partition("://")
-        if not scheme_end:
-            return None
-        target = "/" + rest.partition("/")[2]
+        return None
     raw, _, args = target.partition("#")[0].partition("?")
     if _BAD_ESCAPE.search(raw):
         return None
@@ -38,9 +39,9 @@ def split_target(target: str, *, merge_slashes: bool = True) -> tuple[str, str] 
     for number, part in enumerate(pieces):
         last = number == len(pieces) - 1
         if part == "..":
-            if not parts:
+            if not parts and not ignores_extra_parents:
                 return None
-            parts.pop()
+            del parts[-1:]
         elif part != "." and (part or last or not merge_slashes):
             parts.append(part)
         if last and part in (".", ".."):

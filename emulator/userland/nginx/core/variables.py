@@ -8,6 +8,8 @@ import datetime
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.http_head import to_text
+from podwire.emulator.base.http_urls import origin_form
 from podwire.emulator.userland.nginx.pages import numbers_of
 from podwire.emulator.userland.workloads.web_site import log_time
 
@@ -54,7 +56,7 @@ def _remote_user(visit: Visit) -> str:
     if scheme.lower() != "basic":
         return ""
     try:
-        return base64.b64decode(text, validate=True).decode("latin-1").partition(":")[0]
+        return to_text(base64.b64decode(text, validate=True)).partition(":")[0]
     except (binascii.Error, ValueError):
         return ""
 
@@ -74,7 +76,7 @@ _VARIABLES: Final[Mapping[str, Callable[[Visit], str]]] = {
     "is_args": lambda v: "?" if v.args else "",
     "uri": lambda v: v.uri,
     "document_uri": lambda v: v.uri,
-    "request_uri": lambda v: v.request.target,
+    "request_uri": lambda v: origin_form(v.request.target),
     "request": lambda v: f"{v.request.method} {v.request.target} {v.request.protocol}",
     "request_method": lambda v: v.request.method,
     "request_length": lambda v: str(v.request.body_bytes + v.request_head_bytes),
@@ -82,7 +84,7 @@ _VARIABLES: Final[Mapping[str, Callable[[Visit], str]]] = {
     "request_id": lambda v: v.request.identifier,
     "request_filename": lambda v: v.path_of(v.uri),
     "request_completion": lambda v: "OK" if v.status else "",
-    "request_body": lambda v: v.body.decode("latin-1"),
+    "request_body": lambda v: to_text(v.body),
     "document_root": lambda v: v.root(),
     "realpath_root": lambda v: v.root(),
     "scheme": lambda v: "https" if v.request.is_secure else "http",

@@ -56,6 +56,7 @@ class Visit:
     uri: str
     args: str
     body: bytes
+    has_length: bool
     began_s: float
     now_s: float
     request_head_bytes: int
@@ -89,6 +90,7 @@ class Visit:
         self.attempts: list[Attempt] = []
         self.proxy_host = self.proxy_port = ""
         self.body = b""
+        self.has_length = bool(request.header("Content-Length"))
         # The status that replaces the response's status, after ``error_page``.
         self.error_status = 0
         # True while the path is still that of the request, so that proxies can pass it unchanged.
@@ -183,7 +185,11 @@ class Visit:
     def begin(self) -> Outcome:
         """The answer to the request, or the request to a proxied server."""
         merge = self.server.is_on("merge_slashes", default=True)
-        parts = split_target(self.request.target, merge_slashes=merge)
+        # A content handler, such as the Gateway's, has no document root that ``..`` could leave.
+        has_handler = self.site.content is not None
+        parts = split_target(
+            self.request.target, merge_slashes=merge, ignores_extra_parents=has_handler
+        )
         host = self.request.header("Host")
         if not host and self.request.protocol == "HTTP/1.1":
             parts = None

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.http_forwarding import canonical_name
+from podwire.emulator.base.http_urls import has_scheme
 from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.userland.images.agnhost.core.command_line import go_int
@@ -107,7 +109,7 @@ def status_code(text: str, default: int) -> int:
 
 def redirect_target(location: str, path: str) -> str:
     """The Location header that Go's ``http.Redirect`` makes: a relative one starts at the path."""
-    if "://" in location or location.startswith("/"):
+    if has_scheme(location) or location.startswith("/"):
         return location
     return f"{path.rpartition('/')[0]}/{location}"
 
@@ -131,7 +133,7 @@ def headers_response(headers: Iterable[tuple[str, str]]) -> str:
     found: dict[str, list[str]] = {}
     for name, value in headers:
         if name.lower() != "host":
-            found.setdefault(name.title(), []).append(value)
+            found.setdefault(canonical_name(name), []).append(value)
     return marshal_map(found)
 
 

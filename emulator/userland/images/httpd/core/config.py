@@ -136,7 +136,7 @@ class _Loader:
 
     def load(self, path: str) -> Config:
         try:
-            text = self._files.read(path).decode("utf-8", "replace")
+            text = self._files.read(path).decode("utf-8", "surrogateescape")
         except OSError:
             raise ConfigError(
                 f"httpd: Could not open configuration file {path}: No such file or directory"
@@ -217,7 +217,7 @@ class _Loader:
             if depth >= MAX_DEPTH:
                 raise each.plain_error(f"Exceeded maximum include depth of {MAX_DEPTH}")
             if self._files.exists(name):
-                text = self._files.read(name).decode("utf-8", "replace")
+                text = self._files.read(name).decode("utf-8", "surrogateescape")
                 yield from self._expand(parse(text, name), depth + 1)
             elif each.name.lower() == "include":
                 raise each.plain_error(

@@ -63,7 +63,7 @@ def index_page(version: tuple[int, ...]) -> bytes:
     return (
         f"{_STRICT}\n<html>\n<head>\n<title>It works! Apache httpd</title>\n</head>\n<body>\n"
         "<p>It works!</p>\n</body>\n</html>\n"
-    ).encode()
+    ).encode("utf-8", "surrogateescape")
 
 
 def error_page(status: int, version: tuple[int, ...], *, method: str = "", to: str = "") -> bytes:
@@ -78,7 +78,7 @@ def error_page(status: int, version: tuple[int, ...], *, method: str = "", to: s
     return (
         f"{doctype}\n<html><head>\n<title>{status} {title}</title>\n</head><body>\n"
         f"<h1>{title}</h1>\n<p>{text}</p>\n</body></html>\n"
-    ).encode()
+    ).encode("utf-8", "surrogateescape")
 
 
 def listing(path: str, names: Iterable[str], version: tuple[int, ...]) -> bytes:
@@ -93,4 +93,4 @@ def listing(path: str, names: Iterable[str], version: tuple[int, ...]) -> bytes:
     return (
         f"{_STRICT if version >= NEW_PAGES else old}\n<html>\n <head>\n  <title>{title}</title>\n"
         f" </head>\n <body>\n<h1>{title}</h1>\n<ul>{''.join(items)}</ul>\n</body></html>\n"
-    ).encode()
+    ).encode("utf-8", "surrogateescape")

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from podwire.emulator.base.http_head import join_head, to_bytes
+from podwire.emulator.base.http_urls import authority_of, has_scheme, split_url
 from podwire.emulator.net.addr import address_or_none, prefix_or_none, without_port
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
@@ -91,7 +93,7 @@ class Site:
 
     def server(self, info: RequestInfo) -> Server:
         """The virtual host for a request: by port and name, else the first one there."""
-        host = without_port(info.headers.get("host", "")).lower()
+        host = without_port(authority_of(info.target) or info.headers.get("host", "")).lower()
         there = [
             each
             for each in self._config.hosts
@@ -125,7 +127,7 @@ class Site:
         if info.method == "TRACE":
             lines = [f"TRACE {info.target} HTTP/1.1"]
             lines += [f"{name.title()}: {value}" for name, value in info.headers.items()]
-            echo = "\r\n".join([*lines, "", ""]).encode()
+            echo = join_head(lines)
             return SiteResponse(200, _described(echo, "message/http"), echo)
         path = path_of(info.target)
         if path is None:
@@ -330,7 +332,7 @@ class Site:
         if not wanted or wanted == "default":
             return
         others = [each for each in found.headers if not each[0].startswith("Content-")]
-        if "://" in wanted:
+        if has_scheme(wanted):
             page = error_page(302, self._version, to=wanted)
             found.status = 302
             found.headers = [("Location", wanted), *_described(page, _PAGE_TYPE)]
@@ -344,7 +346,7 @@ class Site:
             own = self._file(RequestInfo("GET", wanted, {}, "", 0), path, settings)
             found.headers, found.body = [*others, *own.headers], own.body
             return
-        page = wanted.encode()
+        page = to_bytes(wanted)
         found.headers, found.body = [*others, *_described(page, _PAGE_TYPE)], page
 
 
@@ -370,8 +372,11 @@ def _mapped(path: str, args: tuple[str, ...]) -> str | None:
 
 
 def _forward(to: str, info: RequestInfo, server: Server) -> Forward:
-    place, query = urlsplit(to), info.target.partition("?")[2]
-    target = quote(place.path or "/", safe="/%:@!$&'()*+,;=-._~") + (f"?{query}" if query else "")
+    # The path in ``to`` is decoded, so a "?" or "#" in it is no delimiter.
+    _, authority, path = split_url(to)
+    place = urlsplit(f"//{authority}")
+    _, mark, query = info.target.partition("?")
+    target = quote(to_bytes(path or "/"), safe="/%:@!$&'()*+,;=-._~") + mark + query
     reverse = tuple(
         (each.args[1], each.args[0])
         for each in server.settings
