@@ -18,6 +18,7 @@ from podwire.emulator.host.sockets.listener import BACKLOG, UNIX_BACKLOG, listen
 from podwire.emulator.host.sockets.own_servers import OwnServers
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
+from podwire.emulator.net.aio.stack_http import ProxyServer
 
 if TYPE_CHECKING:
     import socket
@@ -110,7 +111,7 @@ async def serve_at(
             from podwire.agents.apiserver.rbac.bootstrap import create_defaults
 
             await create_defaults(parts.objects, config.accounts)
-        server = web.Server(
+        server = ProxyServer(
             dated(parts.handler.handle_http, env.clock.time),
             access_log=None,
             keepalive_timeout=KEEP_ALIVE_S,

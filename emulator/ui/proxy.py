@@ -12,9 +12,11 @@ from yarl import URL
 
 from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status
 from podwire.emulator.kube.apimachinery.status import bad_request
 from podwire.emulator.kube.client.rest import REQUEST_TIMEOUT_S
+from podwire.emulator.net.aio.stack_http import ExactRequest
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.request import Request
@@ -25,6 +27,9 @@ if TYPE_CHECKING:
 MAX_BUFFERED_BYTES: Final = 16 * 1024 * 1024
 # A browser opens one WebSocket at a time, so a stuck API server would delay the map's.
 HANDSHAKE_TIMEOUT_S: Final = 3.0
+# A page acts with the administrator's credentials, so it gets and sets only what it needs.
+_REQUESTS: Final = Forwarding(only=("accept", "content-type"), canonical_names=True)
+_RESPONSES: Final = Forwarding(only=("content-type", "retry-after", "warning"))
 
 
 class Proxy:
@@ -38,6 +43,7 @@ class Proxy:
             cookie_jar=aiohttp.DummyCookieJar(),
             headers={"User-Agent": "podwire-ui"},
             skip_auto_headers=("Accept-Encoding", "Content-Type"),
+            request_class=ExactRequest,
         )
 
     async def aclose(self) -> None:
@@ -83,10 +89,9 @@ class Proxy:
         config = (await self._source.api(status)).config
         if not URL(config.server).host:
             raise PodwireError("the control plane has not started")
-        names = [name for name in ("Accept", "Content-Type") if name in request.headers]
-        headers = {name: request.headers[name] for name in names}
+        headers = _REQUESTS.apply(request.headers.items())
         if config.token:
-            headers["Authorization"] = f"Bearer {config.token}"
+            headers.append(("Authorization", f"Bearer {config.token}"))
         return await self._session.request(
             request.method,
             URL(config.server + request.connection.rel_url.raw_path_qs, encoded=True),
@@ -104,6 +109,5 @@ async def _buffered(response: aiohttp.ClientResponse) -> web.Response:
         body += data
         if len(body) > MAX_BUFFERED_BYTES:
             raise PodwireError(f"its response exceeds {MAX_BUFFERED_BYTES} bytes")
-    kept = ("content-type", "retry-after", "warning")
-    headers = [(name, value) for name, value in response.headers.items() if name.lower() in kept]
+    headers = _RESPONSES.apply(response.headers.items())
     return web.Response(status=response.status, body=bytes(body), headers=headers)

@@ -18,11 +18,12 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.protocol.streaming import reject_foreign_origin
 from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.http_head import END_OF_HEAD, split_message
+from podwire.emulator.base.http_forwarding import connection_options
+from podwire.emulator.base.http_head import END_OF_HEAD, encode_head, split_message
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector
 from podwire.emulator.net.aio.taken_over import taken_over
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ class Extensions:
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 auto_decompress=False,
+                request_class=ExactRequest,
                 skip_auto_headers=("Accept", "Accept-Encoding", "User-Agent"),
             )
         return self._session
@@ -114,9 +116,9 @@ class Extensions:
         self, request: web.BaseRequest, user: UserInfo, spec: Object
     ) -> web.StreamResponse:
         """Pass a request on, and its answer back; UnreachedError if there is none."""
-        headers = passed_on(request.headers.items(), user)
+        headers = passed_on(httpproxy.REQUESTS.apply(request.headers.items()), user)
         try:
-            if "upgrade" in request.headers.get("Connection", "").lower():
+            if "upgrade" in connection_options(request.headers.items()):
                 return await self._upgrade(request, headers, spec)
             options: dict[str, Any] = {"ssl": self._context(spec)}
             if request.path.strip("/").count("/") == 2:
@@ -137,9 +139,10 @@ class Extensions:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await self._network.open_connection(host, port, self._context(spec))
         try:
-            lines = [f"{request.method} {request.raw_path} HTTP/1.1", f"Host: {host}:{port}"]
-            lines += [f"{name}: {value}" for name, value in headers if name.lower() != "host"]
-            writer.write("\r\n".join([*lines, "", ""]).encode("utf-8", "surrogateescape"))
+            own = [("Host", f"{host}:{port}"), ("Connection", "Upgrade")]
+            own += [("Upgrade", each) for each in request.headers.getall("Upgrade", ())]
+            request_line = f"{request.method} {request.raw_path} HTTP/1.1"
+            writer.write(encode_head(request_line, [*own, *headers]))
             try:
                 head = await reader.readuntil(END_OF_HEAD)
             except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):

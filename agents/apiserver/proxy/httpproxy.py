@@ -15,10 +15,12 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
+from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 from podwire.emulator.kube.apimachinery.status import bad_request, unavailable
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.aio.stack_http import StreamResponse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,12 +29,9 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.kube.apimachinery.objects import Object
 
-_NOT_PASSED_ON: Final = frozenset(
-    (
-        *("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te"),
-        *("trailer", "transfer-encoding", "upgrade", "content-length", "authorization", "host"),
-    )
-)
+# The client's credentials are for the API server only.
+REQUESTS: Final = Forwarding(drops=("authorization", "host"), canonical_names=True)
+_RESPONSES: Final = Forwarding()
 # Headers of requests to webhooks, for the kubelet that sends them
 # (agents/kubelet/api/http_proxy.py): the name that the certificate has to be for, and who may have
 # signed it (PEM as Base64 in pieces).
@@ -152,7 +151,7 @@ async def _forward(
     nodes: NodeProxy, request: web.BaseRequest, url: URL, behind: Behind
 ) -> web.StreamResponse:
     try:
-        headers = request.headers.items()
+        headers = REQUESTS.apply(request.headers.items())
         return await forward(request, nodes.session, url, headers, behind=behind)
     except BrokenOffError:
         raise
@@ -173,20 +172,24 @@ async def forward(
     """Send a request on, and its answer back as it comes; links of pages stay ``behind`` a proxy.
 
     Raises BrokenOffError if the answer ends too early, and aiohttp's errors if there is none.
-    ``headers`` are sent without those that concern one connection only.
+    ``headers`` are those that ``REQUESTS`` has passed, and the caller's own.
     """
-    sent = [(name, value) for name, value in headers if name.lower() not in _NOT_PASSED_ON]
+    sent = [*headers]
     if request.content_length is not None:
         sent.append(("Content-Length", str(request.content_length)))
     body = request.content if request.can_read_body else None
     upstream = await session.request(
-        request.method, url, headers=sent, data=body, allow_redirects=False, **options
+        request.method,
+        url,
+        headers=sent,
+        data=body,
+        allow_redirects=False,
+        skip_auto_headers=("Accept", "Content-Type", "User-Agent"),
+        **options,
     )
-    response = web.StreamResponse(status=upstream.status, reason=upstream.reason)
+    response = StreamResponse(status=upstream.status, reason=upstream.reason)
     try:
-        for name, value in upstream.headers.items():
-            if name.lower() not in _NOT_PASSED_ON:
-                response.headers.add(name, value)
+        response.headers.extend(_RESPONSES.apply(upstream.headers.items()))
         page = b""
         if behind and "Location" in upstream.headers:
             response.headers["Location"] = behind.link(upstream.headers["Location"])

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 from podwire.emulator.net.addr import address_or_none, format_ip, join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
-from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector
 
 if TYPE_CHECKING:
     import logging
@@ -98,6 +98,7 @@ class NodeProxy:
                 headers={"Authorization": self.authorization},
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
+                request_class=ExactRequest,
             )
         return self._session
 

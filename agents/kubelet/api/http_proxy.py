@@ -14,25 +14,24 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector, StreamResponse
 
 if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
 
-# Headers for a single connection (RFC 9110 section 7.6.1), or set again by the next hop.
-HOP_BY_HOP: Final = frozenset(
-    (
-        *("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te"),
-        *("trailer", "transfer-encoding", "upgrade", "content-length", "content-encoding"),
-    )
-)
 CONNECT_TIMEOUT_S: Final = 10.0
 # Between API server and kubelet: see agents/apiserver/proxy/httpproxy.py.
 SERVER_NAME: Final = "Podwire-Server-Name"
 AUTHORITIES: Final = "Podwire-Authorities"
 UNREACHED: Final = "Podwire-Unreached"
+_REQUESTS: Final = Forwarding(
+    drops=("authorization", "host", SERVER_NAME.lower(), AUTHORITIES.lower()), canonical_names=True
+)
+# The session decompresses responses, so that the API server can rewrite the links in pages.
+_RESPONSES: Final = Forwarding(drops=("content-encoding",))
 
 
 class HttpProxy:
@@ -54,26 +53,22 @@ class HttpProxy:
                 connector=StackConnector(self._network, limit=0, force_close=True),
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 cookie_jar=aiohttp.DummyCookieJar(),
-                skip_auto_headers=("Accept", "User-Agent"),
+                skip_auto_headers=("Accept", "Content-Type", "User-Agent"),
+                request_class=ExactRequest,
             )
         info = request.match_info
         authority = join_host_port(info["host"], info["port"])
         raw_path = request.raw_path.split("/", 5)[5] if request.raw_path.count("/") > 4 else ""
         url = URL(f"{info['scheme']}://{authority}/{raw_path}", encoded=True)
-        headers = {
-            name: value
-            for name, value in request.headers.items()
-            if name.lower() not in HOP_BY_HOP and name.lower() not in ("authorization", "host")
-        }
+        headers = _REQUESTS.apply(request.headers.items())
         if request.content_length is not None:
-            headers["Content-Length"] = str(request.content_length)
+            headers.append(("Content-Length", str(request.content_length)))
         body = request.content if request.can_read_body else None
-        response = web.StreamResponse()
+        response = StreamResponse()
         try:
             # Only the certificates of webhooks are checked.
-            name = headers.pop(SERVER_NAME, None)
+            name = request.headers.get(SERVER_NAME)
             pieces = "".join(request.headers.getall(AUTHORITIES, ()))
-            headers.pop(AUTHORITIES, None)
             async with self._session.request(
                 request.method,
                 url,
@@ -84,9 +79,7 @@ class HttpProxy:
                 server_hostname=name,
             ) as answer:
                 response.set_status(answer.status, answer.reason)
-                for name, value in answer.headers.items():
-                    if name.lower() not in HOP_BY_HOP:
-                        response.headers.add(name, value)
+                response.headers.extend(_RESPONSES.apply(answer.headers.items()))
                 await response.prepare(request)
                 async for piece in answer.content.iter_any():
                     await response.write(piece)

@@ -28,6 +28,7 @@ from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.base.waits import until_readable
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.client.meta import parse_time
+from podwire.emulator.net.aio.stack_http import ProxyAppRunner
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -118,7 +119,7 @@ class KubeletServer:
         await until_readable(self._socket)
         # Without cancellation, a disconnected client would go unnoticed while it follows a quiet
         # log.
-        self._runner = web.AppRunner(
+        self._runner = ProxyAppRunner(
             self._application(),
             access_log=None,
             shutdown_timeout=SHUTDOWN_S,

@@ -13,6 +13,8 @@ MAX_HEAD_BYTES: Final = 1024 * 1024
 PARSER_LIMITS: Final[dict[str, Any]] = {
     "max_line_size": 7 * MAX_HEAD_BYTES,
     "max_field_size": MAX_HEAD_BYTES // 8,
+    # As in Go, a compressed body stays compressed, so proxies can pass it on.
+    "auto_decompress": False,
 }
 
 

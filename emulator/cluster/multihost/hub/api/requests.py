@@ -18,6 +18,8 @@ from podwire.agents.apiserver.protocol.forms import Form
 from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted, respond
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.lists import ListPages
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_head import encode_head
 from podwire.emulator.cluster.multihost.hub.api.replica import FeedSource, feed_of
 from podwire.emulator.cluster.multihost.hub.api.routes import Route, is_watch, route
 from podwire.emulator.cluster.multihost.hub.api.upstream import dial
@@ -39,8 +41,8 @@ if TYPE_CHECKING:
 # A heartbeat with its node's name and token has some 400 bytes.  A larger one ends the connection,
 # and the kubelet repeats it as a regular request.
 MAX_HEARTBEAT_BYTES: Final = 8 * 1024
-# These describe one connection, and are not passed on.
-_HOP_BY_HOP: Final = ("connection", "content-length", "expect", "keep-alive", "transfer-encoding")
+# The hub has already answered Expect, and it relays upgraded connections.
+_REQUESTS: Final = Forwarding(drops=("expect",), passes=("upgrade",))
 
 
 class Requests:
@@ -118,14 +120,13 @@ class Requests:
         body = await Request.from_http(http).read()
         headers = [
             *_headers(http),
-            ("Content-Length", len(body)),
+            ("Content-Length", str(len(body))),
             ("Connection", "Upgrade" if "Upgrade" in http.headers else "close"),
         ]
-        lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
-        head = f"{http.method} {_target(http)} HTTP/1.1\r\n{lines}\r\n"
+        head = encode_head(f"{http.method} {_target(http)} HTTP/1.1", headers)
         reader, writer = await dial(self._server)
         try:
-            writer.write(head.encode(errors="surrogateescape") + body)
+            writer.write(head + body)
             async with taken_over(http, b"") as client:
                 await join(client, (reader, writer))
         finally:
@@ -139,7 +140,7 @@ def _target(http: web.BaseRequest) -> str:
 
 
 def _headers(http: web.BaseRequest) -> Headers:
-    return [(str(k), v) for k, v in http.headers.items() if k.lower() not in _HOP_BY_HOP]
+    return _REQUESTS.apply((str(name), value) for name, value in http.headers.items())
 
 
 def _response(response: Response) -> web.Response:

@@ -8,10 +8,19 @@ from typing import TYPE_CHECKING, Final
 
 import aiohttp
 from aiohttp import web
+from yarl import URL
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_urls import origin_form
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
-from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
+from podwire.emulator.net.aio.stack_http import (
+    ExactRequest,
+    ProxyServer,
+    StackConnector,
+    StackSite,
+    StreamResponse,
+)
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
 from podwire.emulator.userland.shell.context import os_error_text
@@ -20,11 +29,9 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 PORT: Final = 8001
-# Headers that belong to one connection (RFC 9110), and those that the proxy sets itself.
-_OWN_HEADERS: Final = frozenset(
-    ("connection", "host", "authorization", "transfer-encoding", "content-length", "upgrade",
-     "keep-alive", "te", "trailer", "proxy-authorization")
-)  # fmt: skip
+# The proxy sends its own credentials.
+_REQUESTS: Final = Forwarding(drops=("authorization", "host"), canonical_names=True)
+_RESPONSES: Final = Forwarding()
 # Where the machine's user has a browser: the real address of the emulated machine.
 BROWSER_HOST: Final = "PODWIRE_HOST"
 # On the host, other Host headers come from web pages whose name was pointed at loopback.
@@ -39,19 +46,17 @@ async def proxy(kube: Session) -> int:
         connector=StackConnector(ctx.network, ssl=config.ssl_context()),
         headers={"Authorization": f"Bearer {config.token}"} if config.token else {},
         auto_decompress=False,
+        cookie_jar=aiohttp.DummyCookieJar(),
+        request_class=ExactRequest,
         timeout=aiohttp.ClientTimeout(total=None),
     )
 
     async def forward(request: web.BaseRequest) -> web.StreamResponse:
         if kube.host is not None and not re.fullmatch(_LOCAL_HOST, request.host):
             return web.Response(status=403, text="Forbidden\n")
-        headers = {
-            name: value
-            for name, value in request.headers.items()
-            if name.lower() not in _OWN_HEADERS
-        }
+        headers = _REQUESTS.apply(request.headers.items())
         body = request.content if request.body_exists else None
-        url = config.server + request.raw_path
+        url = URL(config.server + origin_form(request.raw_path), encoded=True)
         try:
             reply = await session.request(
                 request.method, url, headers=headers, data=body, allow_redirects=False
@@ -59,19 +64,15 @@ async def proxy(kube: Session) -> int:
         except (aiohttp.ClientError, OSError) as error:
             return web.Response(status=502, text=f"{error}\n")
         async with reply:
-            found = {
-                name: value
-                for name, value in reply.headers.items()
-                if name.lower() not in _OWN_HEADERS
-            }
-            response = web.StreamResponse(status=reply.status, headers=found)
+            response = StreamResponse(status=reply.status)
+            response.headers.extend(_RESPONSES.apply(reply.headers.items()))
             await response.prepare(request)
             async for data in reply.content.iter_any():
                 await response.write(data)
             await response.write_eof()
         return response
 
-    runner = web.ServerRunner(web.Server(forward, **PARSER_LIMITS))
+    runner = web.ServerRunner(ProxyServer(forward, **PARSER_LIMITS))
     await runner.setup()
     try:
         # A browser outside reaches the machine at its own address, not at its loopback's.
