@@ -124,7 +124,7 @@ def test_after_a_sleep_deadlines_expire_and_a_cronjob_runs_its_last_missed_time(
     play(scenario)
 
 
-def test_a_clock_that_is_set_back_stalls_no_restarts_events_or_dns() -> None:
+def test_a_clock_that_is_set_back_stalls_no_restarts_or_events() -> None:
     async def restarts(cluster: podwire.Cluster) -> int:
         pod = await cluster.get("pod/crashing")
         return int(pod["status"]["containerStatuses"][0]["restartCount"])
@@ -132,15 +132,10 @@ def test_a_clock_that_is_set_back_stalls_no_restarts_events_or_dns() -> None:
     async def scenario(cluster: podwire.Cluster, clock: SettableClock) -> None:
         await cluster.apply(CRASHING)
         await asyncio.sleep(15)
-        lookup = ("client", "dig", "+short", "late.default.svc.cluster.local")
-        assert not (await cluster.exec(*lookup)).stdout
         before = await restarts(cluster)
         await clock.jump(-8 * HOUR_S)
-        service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "late"}}
-        await cluster.apply({**service, "spec": {"ports": [{"port": 80}]}})
         await asyncio.sleep(60)
         assert await restarts(cluster) > before
-        assert (await cluster.exec(*lookup)).stdout
         events = await cluster.exec("node-0", "kubectl", "get", "events", "-o", "json")
         reported = {
             each["reason"]: parse_time(each.get("lastTimestamp"))

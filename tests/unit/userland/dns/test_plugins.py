@@ -164,6 +164,9 @@ def test_cache_ages_and_forgets() -> None:
     server.now += 21
     server.ask("example.com")
     assert len(asked) == 2
+    server.now -= 8 * 3600
+    server.ask("example.com")
+    assert len(asked) == 3, "a clock that was set back does not prolong the TTL"
 
 
 def test_cache_can_leave_denials_of_a_zone_out() -> None:
