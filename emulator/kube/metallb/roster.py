@@ -29,7 +29,7 @@ NAME: Final = "metallb-speakers"
 SELECTOR: Final = f"metadata.name={NAME}"
 FAILED: Final = "podwire.dev/failed-speakers"
 # Candidates for each address.  This bounds the ConfigMap, and the nodes of a large cluster that run
-# memberlist.  If all of them fail, the address moves when they become NotReady.
+# memberlist.  If all of them fail, the address moves once they are NotReady and reported.
 MAX_RANKED: Final = 16
 # memberlist's port without an installation.  Users' agents need the default port, and this one is
 # above the ranges of NodePorts and of ephemeral ports.
