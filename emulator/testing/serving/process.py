@@ -37,10 +37,10 @@ START_S: Final = 0.1
 # virtual time.
 SLOW_START_S: Final = 60.0
 SLOW_START_VIRTUAL_S: Final = 300.0
-# When it fails by default.  A factory may wait for its dependencies, even through an eviction.  An
-# idle cluster simulates these hours in well under a minute.
+# When it fails by default.  A factory may wait for its dependencies, even through an eviction.  A
+# small idle cluster needs about half a minute of CPU time for these virtual hours.
 STARTUP_TIMEOUT_S: Final = 900.0
-STARTUP_TIMEOUT_VIRTUAL_S: Final = 6 * 3600.0
+STARTUP_TIMEOUT_VIRTUAL_S: Final = 3 * 3600.0
 # How long a main function has to handle SIGTERM when the test has left it.
 LAST_GRACE_S: Final = 5.0
 ON_THE_LOOP: Final = (
