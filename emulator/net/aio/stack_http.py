@@ -27,6 +27,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.http_forwarding import connection_options
 from podwire.emulator.base.http_head import END_OF_HEAD, encode_head, to_bytes
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
@@ -208,6 +209,9 @@ class _LenientParser(HttpRequestParserPy):
         for name in (hdrs.HOST, hdrs.CONTENT_LENGTH, hdrs.TRANSFER_ENCODING):
             if len(message.headers.getall(name, ())) > 1:
                 raise BadHttpMessage(f"Duplicate '{name}' header found.")
+        # Older versions of this parser overlook "close" in a list.
+        if "close" in connection_options(message.headers.items()):
+            return message._replace(should_close=True)
         return message
 
 
@@ -217,13 +221,12 @@ class _RequestParser:
     Those are a target with non-ASCII bytes, and a repeated header such as User-Agent.
     """
 
-    __slots__ = ("_body", "_head", "_max_head_bytes", "_parser", "_protocol")
+    __slots__ = ("_body", "_head", "_max_line_bytes", "_parser", "_protocol")
 
-    def __init__(self, protocol: web.RequestHandler, parser: Any) -> None:
+    def __init__(self, protocol: web.RequestHandler, parser: Any, max_line_bytes: int) -> None:
         self._protocol = protocol
         self._parser = parser
-        # Each line has aiohttp's limit, but their number is almost unlimited.
-        self._max_head_bytes = MAX_HEAD_BYTES + protocol.max_line_size
+        self._max_line_bytes = max_line_bytes
         # The bytes of the incomplete head, and the body of the request before it.
         self._head = bytearray()
         self._body: StreamReader | None = None
@@ -244,9 +247,10 @@ class _RequestParser:
         if messages := result[0]:
             self._head.clear()
             _, self._body = messages[-1]
-        elif len(self._head) > self._max_head_bytes:
+        elif len(self._head) > MAX_HEAD_BYTES + self._max_line_bytes:
+            # Each line has aiohttp's limit, but their number is almost unlimited.
             self._head.clear()
-            raise BadHttpMessage(f"The request's head exceeds {self._max_head_bytes} bytes.")
+            raise BadHttpMessage("The request's headers are too large.")
         return result
 
     def _may_be_valid(self, error: BadHttpMessage) -> bool:
@@ -261,27 +265,31 @@ class _RequestParser:
             self._protocol,
             self._protocol._loop,
             _READ_BUFFER_BYTES,
-            max_line_size=self._protocol.max_line_size,
-            max_field_size=self._protocol.max_field_size,
+            max_line_size=self._max_line_bytes,
+            max_field_size=self._max_line_bytes,
             max_headers=MAX_HEADERS,
             payload_exception=web.RequestPayloadError,
             auto_decompress=False,
         )
 
 
-def _accepting_any_bytes(protocol: web.RequestHandler) -> web.RequestHandler:
+def _accepting_any_bytes(protocol: web.RequestHandler, max_line_bytes: int) -> web.RequestHandler:
     """Let a new connection accept the targets and repeated headers that real servers accept."""
     # aiohttp has renamed the attribute.
     name = "_request_parser" if hasattr(protocol, "_request_parser") else "_parser"
-    setattr(protocol, name, _RequestParser(protocol, getattr(protocol, name)))
+    setattr(protocol, name, _RequestParser(protocol, getattr(protocol, name), max_line_bytes))
     return protocol
+
+
+def _max_line_bytes(server: web.Server) -> int:
+    return int(server._kwargs.get("max_line_size", MAX_LINE_BYTES))
 
 
 class ProxyServer(web.Server):
     """A server that accepts the requests that Go's does, because it may have to pass them on."""
 
     def __call__(self) -> web.RequestHandler:
-        return _accepting_any_bytes(super().__call__())
+        return _accepting_any_bytes(super().__call__(), _max_line_bytes(self))
 
 
 class ProxyAppRunner(web.AppRunner):
@@ -293,7 +301,7 @@ class ProxyAppRunner(web.AppRunner):
         factory = super().server
         if factory is None:
             return None
-        return cast("web.Server", lambda: _accepting_any_bytes(factory()))
+        return cast("web.Server", lambda: _accepting_any_bytes(factory(), _max_line_bytes(factory)))
 
 
 class StackSite(web.BaseSite):
@@ -425,7 +433,7 @@ class PodServer(web.Server):
         protocol._error_page = self._error_page
         protocol.at_eof = False
         protocol.on_close = None
-        return _accepting_any_bytes(protocol)
+        return _accepting_any_bytes(protocol, self.max_line_bytes)
 
 
 class ClientClosedError(Exception):
