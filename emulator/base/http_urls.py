@@ -56,14 +56,19 @@ def without_dot_segments(target: str) -> str:
     return "/" + "/".join(kept) + mark + query
 
 
-def resolved(base: str, reference: str) -> str:
-    """Return the URL to which a Location header leads from ``base``."""
+def resolved(base: str, reference: str, *, normalizes_base: bool = True) -> str:
+    """Return the URL to which a Location header leads from ``base``.
+
+    Without ``normalizes_base``, a final dot segment of ``base`` counts as a file name.
+    """
     scheme, authority, _ = split_url(base)
     if reference.startswith("//"):
         return f"{scheme}:{reference}"
     if has_scheme(reference):
         return reference
-    current = without_dot_segments(origin_form(with_scheme(base).partition("#")[0]))
+    current = origin_form(with_scheme(base).partition("#")[0])
+    if normalizes_base:
+        current = without_dot_segments(current)
     path = current.partition("?")[0]
     target, mark, fragment = reference.partition("#")
     if not target:

@@ -49,3 +49,8 @@ def test_only_the_absolute_form_has_an_authority(target: str, authority: str, or
 )
 def test_a_redirect_keeps_empty_segments_and_queries(reference: str, url: str) -> None:
     assert resolved("a/b//c?q=/r#top", reference) == url
+
+
+def test_clients_differ_in_a_base_that_ends_with_a_dot_segment() -> None:
+    assert resolved("a/b/..", "c") == "http://a/c"
+    assert resolved("a/b/..", "c", normalizes_base=False) == "http://a/b/c"

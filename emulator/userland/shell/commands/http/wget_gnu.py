@@ -80,7 +80,7 @@ async def _gnu_once(
             location = head.get("Location")
             if 300 <= head.status < 400 and location:
                 log(f"Location: {location} [following]\n")
-                shown = resolved(shown, location)
+                shown = resolved(shown, location, normalizes_base=False)
                 log(f"--{_stamp(ctx)}--  {shown}\n")
                 continue
             if head.status >= 400:
