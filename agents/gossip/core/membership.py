@@ -116,6 +116,8 @@ class Membership:
         # The incarnation that was last sent to all members.
         self._announced = own.incarnation
         self._is_expected = bool(expected)
+        # True if this member depends on a peer for the current records of the others.
+        self._joins_later = not any(record.incarnation for record in expected)
         # True once another member has sent its full state.
         self.is_informed = False
         self._table = MemberTable(
@@ -575,17 +577,11 @@ class Membership:
         address = self._seeker.next_address(now, is_informed=self.is_informed)
         if address is not None:
             self._sync(*address, now, join=True)
-        if self._router is not None and self._is_rejoining and self._seeker.should_ask_all:
+        is_waiting = self._joins_later and not self.is_informed
+        if self._router is not None and is_waiting and self._seeker.should_ask_all:
             # This node may have few links.  It joins the first seed that answers.
             self._has_asked_all = True
             own = self.own
             ping = emit_message(Ping(0, "", own.ip, own.port, own.name, is_link_test=True))
             for ip, port in self._seeker.seeds:
                 self._outbox.send_exactly(ip, port, [ping])
-
-    @property
-    def _is_rejoining(self) -> bool:
-        """True while this member depends on a peer for the current records of the others."""
-        return not self.is_informed and all(
-            not record.incarnation for record in self._table.unsorted() if record != self.own
-        )

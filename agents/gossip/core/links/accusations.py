@@ -8,7 +8,7 @@ sender is corrected, and every neighbor of a suspect asks it directly.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.member import emit_alive
 from podwire.agents.gossip.core.messages import Suspect, emit_message
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.messages import Alive, Dead
     from podwire.agents.gossip.core.outbox import Outbox
     from podwire.agents.gossip.core.settings import GossipSettings
+
+# A running node has usually refuted a suspicion after this time, so paths do not change earlier.
+AVOID_AFTER_S: Final = 0.2
 
 
 class Accusations:
@@ -86,6 +89,17 @@ class Accusations:
     def _reply(self, sender: int, message: bytes) -> None:
         if self._graph.is_peer(sender):
             self._outbox.send_exactly(sender, self._graph.nodes[sender].port, [message])
+
+    def avoided_relays(self, now: float) -> tuple[set[int], float]:
+        """Return the suspects that paths should avoid, and when the next one will be added."""
+        avoided, next_at = set(), math.inf
+        for address in self._graph.suspected:
+            suspicion = self._table.suspicion(self._graph.nodes[address].name)
+            if suspicion is None or suspicion.since + AVOID_AFTER_S <= now:
+                avoided.add(address)
+            else:
+                next_at = min(next_at, suspicion.since + AVOID_AFTER_S)
+        return avoided, next_at
 
     def paths_changed(self) -> None:
         """Give more time to the nodes whose refutations must cross a very slow link."""

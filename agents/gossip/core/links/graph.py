@@ -11,6 +11,8 @@ from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from podwire.agents.gossip.core.streams import MemberRecord
 
 
@@ -118,6 +120,10 @@ class Graph:
             return False
         return not self.report(one).avoids(other) and not self.report(other).avoids(one)
 
+    def is_lossy(self, one: int, other: int) -> bool:
+        """True if one of two live nodes reports their link as lossy."""
+        return other in self.report(one).lossy or one in self.report(other).lossy
+
     def is_slow(self, one: int, other: int) -> bool:
         """True if one of two live nodes reports their link as slow."""
         return other in self.report(one).slow or one in self.report(other).slow
@@ -139,14 +145,17 @@ class Graph:
 
     # -- paths -------------------------------------------------------------------------------------
 
-    def compute_paths(self) -> None:
-        """Update ``next_hops``, ``cut_off`` and ``last_resort_hops``."""
+    def compute_paths(self, avoided: Collection[int] = ()) -> None:
+        """Update ``next_hops``, ``cut_off`` and ``last_resort_hops``.
+
+        The ``avoided`` nodes are relays only where no other path exists.
+        """
         self.next_hops, self.cut_off, self._last_hops = {}, set(), None
         self.last_resort_hops = {}
         if self.is_full_mesh or self.own not in self.nodes:
             return
         self._last_hops = last_hops(
-            self.own, self._reports, suspected=self.suspected, never_relays=self.of_earlier_release
+            self.own, self._reports, suspected=avoided, never_relays=self.of_earlier_release
         )
         self.cut_off = self.nodes.keys() - self._last_hops.keys() - {self.own}
         self.next_hops = first_relays(self.own, self._last_hops)

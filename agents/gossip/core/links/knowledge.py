@@ -49,7 +49,7 @@ class RoutingKnowledge(LinkKnowledge):
 
     def is_unreliable(self, member: MemberRecord) -> bool:
         graph = self._graph
-        is_lossy = self._is_neighbor(member.ip) and member.ip in graph.report(graph.own).lossy
+        is_lossy = self._is_neighbor(member.ip) and graph.is_lossy(graph.own, member.ip)
         return is_lossy or self._links.is_slow(member.ip)
 
     def is_probed_by_others(self, member: MemberRecord, now: float) -> bool:

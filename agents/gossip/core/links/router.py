@@ -409,8 +409,9 @@ class Router:
 
     def _compute_paths(self, now: float) -> None:
         graph = self._graph
-        self._compute_at, self._computed_at = math.inf, now
-        graph.compute_paths()
+        avoided, self._compute_at = self.accusations.avoided_relays(now)
+        self._computed_at = now
+        graph.compute_paths(avoided)
         self.accusations.paths_changed()
         self._tunnels.drop_meaningless_tests()
         if not graph.is_full_mesh:

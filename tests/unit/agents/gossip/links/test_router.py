@@ -9,6 +9,7 @@ import pytest
 
 from podwire.agents.gossip.core.links.graph import Graph as LinkGraph
 from podwire.agents.gossip.core.links.report import LinkProblem, Report, with_report
+from podwire.agents.gossip.core.member import emit_alive
 from podwire.agents.gossip.core.membership import PORT
 from podwire.agents.gossip.core.messages import MAX_META, Alive, Dead, Ping, Suspect, emit_message
 from podwire.agents.gossip.core.serf.member import SerfMember
@@ -285,3 +286,30 @@ def test_a_relay_is_not_blamed_for_a_slow_link_behind_it() -> None:
     updates = network.link_updates
     run(network, 30)
     assert network.link_updates == updates
+
+
+def test_a_suspicion_that_is_refuted_quickly_moves_no_path() -> None:
+    network = started(4, (1, 2))
+    cut(network, [(1, 2)])
+    run(network, 3)
+    node = member(network, 1)
+    route_changes = network.hosts[1].route_changes
+    accusation = Suspect(node.member("node-0").incarnation, "node-0", "node-3")
+    node.receive_datagram(emit_message(accusation), FIRST_IP + 3, PORT, now=network.now)
+    assert node.member("node-0").state is MemberState.SUSPECT
+    assert node.next_hops == {"node-2": "node-0"}
+    run(network, 2)
+    assert node.member("node-0").state is MemberState.ALIVE
+    assert network.hosts[1].route_changes == route_changes
+
+
+def test_a_joining_node_asks_all_seeds_although_it_has_heard_of_one_member() -> None:
+    network = started(20)
+    network.graph.size += 1
+    cut(network, [(other, 20) for other in range(1, 20)])
+    network.join(20)
+    node = member(network, 20)
+    news = emit_alive(member(network, 0).member("node-5"))
+    node.receive_datagram(news, FIRST_IP, PORT, now=network.now)
+    run(network, 1)
+    assert node.is_informed
