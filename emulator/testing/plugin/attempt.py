@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import tempfile
 import traceback
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.base.cpython.forked_loop import loop_kept_across_fork
 from podwire.emulator.testing.instances.errors import failure_of
 from podwire.emulator.testing.labels import LISTENERS, TABLES
 from podwire.emulator.testing.search import lines
@@ -92,8 +92,7 @@ class Attempt:
         LISTENERS.clear()
         self._shares_setup = self._effects is not None and self._effects.end()
         if self._shares_setup:
-            with member_of(None):
+            with loop_kept_across_fork(self._simulation.loop), member_of(None):
                 self._fork_for_each_run()
-            asyncio._set_running_loop(self._simulation.loop)  # asyncio forgets it in a fork
             assert self._test.limit_s is not None
             self._test.replace_limit(self._test.limit_s)
