@@ -15,8 +15,10 @@ from podwire.emulator.base.cpython.tuning import is_enabled
 
 # An immortal object reports a billion references or more; no other has a tenth of that.
 MOST_REFERENCES: Final = 1 << 27
-# Python 3.12 and 3.13 mark an immortal object by setting its first 32 bits.
-_ALL_BITS: Final = 0xFFFF_FFFF
+# The reference count that marks an immortal object, in its first 32 bits: see CPython's refcount.h.
+_IMMORTAL_COUNT: Final = 3 << 30 if sys.version_info >= (3, 14) else 0xFFFF_FFFF
+# Since Python 3.14, the next 32 bits have a flag too, which the interpreter's stack relies on.
+_IMMORTAL_FLAG: Final = 1 << 16 if sys.version_info >= (3, 14) else 0
 
 
 def has_immortals() -> bool:
@@ -42,7 +44,10 @@ def make_all_immortal() -> int:
     found = gc.get_objects()
     while mortal := {id(each): each for each in found if references(each) < MOST_REFERENCES}:
         for address in mortal:
-            words[address // 4 - 1] = _ALL_BITS
+            words[address // 4 - 1] = _IMMORTAL_COUNT
+        if _IMMORTAL_FLAG:
+            for address in mortal:
+                words[address // 4] |= _IMMORTAL_FLAG
         made += len(mortal)
         found = gc.get_referents(*mortal.values())
         for each in mortal.values():

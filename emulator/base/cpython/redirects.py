@@ -48,7 +48,7 @@ def _calling_self(original: int) -> _Definition:
 def _fields(function: object) -> Any:
     size = object.__basicsize__ + ctypes.sizeof(_Fields)
     if BuiltinFunctionType.__basicsize__ != size:
-        raise PodwireError("virtual time does not support this Python version: use CPython 3.13")
+        raise PodwireError("virtual time does not support this Python version: use CPython 3.14")
     return _Fields.from_address(id(function) + object.__basicsize__)
 
 

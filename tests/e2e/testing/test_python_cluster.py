@@ -242,6 +242,8 @@ async def test_servers_and_programs_are_down_or_slow(running: Cluster) -> None:
     assert "slow" not in str(await running.trace("node-0", "node-1"))
 
 
+# kr8s does not close the temporary files of its certificates, which Python 3.14 reports.
+@pytest.mark.filterwarnings("ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning")
 async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cluster) -> None:
     # Here, for it takes half a second of every process that collects the tests.
     from kubernetes_asyncio.client import CoreV1Api
