@@ -11,7 +11,7 @@ sends and computes nothing for routing.  docs/gossip.md explains the protocol.
   tunnels and the relays that carry traffic.
 - ``advertiser`` collects the exceptions, and ``report`` is their format, a serf tag.
 - ``flooding`` brings each update to every node, where random gossip would miss some, and
-  ``digests`` finds the nodes that missed one anyway.
+  ``digests`` finds the nodes that missed one anyway.  ``merges`` ends a partition.
 - ``graph`` holds the reports of all nodes, and ``paths`` computes the shortest paths in it.
 - ``earlier_release`` finds relays to nodes that advertise nothing.
 - ``knowledge`` keeps SWIM from probing broken links, and ``accusations`` corrects its verdicts.

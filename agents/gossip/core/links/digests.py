@@ -5,7 +5,7 @@ lowest address.  These links form a spanning tree.  Two nodes whose digests diff
 full state.  As in the Trickle algorithm (RFC 6206), digests become rarer while nothing changes.
 
 Nodes that disagree on who is reachable build different trees.  So each digest also goes to one more
-neighbor: one whose link has just recovered, or else a random one.
+neighbor: one whose link has just recovered or whose digest differed, or else a random one.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ MAX_DIGEST_INTERVAL_S: Final = 8.0
 MAX_POSTPONED_INTERVALS: Final = 3
 # The shortest time between two repairs by one node, each of which transfers the full state twice.
 REPAIR_PAUSE_S: Final = 0.1
-# The recovered links that wait for a digest.  Any one of them joins two sides of a partition.
-MAX_RECOVERED: Final = 4
+# The neighbors that wait for a digest.  Any one of them joins two sides of a partition.
+MAX_IN_DOUBT: Final = 4
 
 
 class Digests:
@@ -36,7 +36,7 @@ class Digests:
 
     def __init__(self, graph: Graph, rng: random.Random) -> None:
         self._rng = rng
-        self._recovered: deque[int] = deque(maxlen=MAX_RECOVERED)
+        self._in_doubt: deque[int] = deque(maxlen=MAX_IN_DOUBT)
         self._graph = graph
         self.send_at = math.inf
         self._interval_s = QUIET_S
@@ -72,35 +72,39 @@ class Digests:
         self._digest = self._digest or self._graph.digest()
         return self._digest
 
-    def link_recovered(self, neighbor: int) -> None:
+    def compare_with(self, neighbor: int) -> None:
         """Compare digests with a neighbor that may have missed updates."""
-        if neighbor not in self._recovered:
-            self._recovered.append(neighbor)
+        if neighbor not in self._in_doubt:
+            self._in_doubt.append(neighbor)
 
     def take_targets(self, neighbors: set[int], now: float) -> set[int]:
         """Return those of the neighbors that get the digest that is due."""
         self._interval_s = min(MAX_DIGEST_INTERVAL_S, 2 * self._interval_s)
-        self.send_at, self._unsent_since = now + self._interval_s, math.inf
         graph = self._graph
+        self.send_at = math.inf if graph.is_full_mesh else now + self._interval_s
+        self._unsent_since = math.inf
         reachable = graph.nodes.keys() - graph.cut_off
         root = min((node for node in reachable if graph.takes_part(node)), default=graph.own)
-        targets = {graph.next_hops.get(root, root), *self._recovered}
-        if neighbors and not self._recovered:
+        targets = {graph.next_hops.get(root, root), *self._in_doubt}
+        if neighbors and not self._in_doubt:
             targets.add(self._rng.choice(sorted(neighbors)))
-        self._recovered.clear()
+        self._in_doubt.clear()
         return targets & neighbors
 
-    def needs_repair(self, digest: int, now: float) -> bool:
-        """True if this node should exchange its state with the sender of a digest."""
-        is_changing = now < self._changed_at + self._quiet_s / 2
-        if is_changing and now < self._unchecked_since + self._longest_wait_s:
-            return False
-        self._unchecked_since = math.inf
-        return digest != self.own and self.may_repair(now)
+    def needs_repair(self, sender: int, digest: int, now: float) -> bool:
+        """True if this node should exchange its state with the sender of a digest.
 
-    def may_repair(self, now: float) -> bool:
-        """Return whether the rate of repairs allows one more, and count it if so."""
-        if now < self._repaired_at + REPAIR_PAUSE_S:
+        If the digests differ but it is too early for that, the sender gets this node's next one.
+        """
+        is_changing = now < self._changed_at + self._quiet_s / 2
+        is_settling = is_changing and now < self._unchecked_since + self._longest_wait_s
+        if not is_settling:
+            self._unchecked_since = math.inf
+        if digest == self.own:
+            return False
+        if is_settling or now < self._repaired_at + REPAIR_PAUSE_S:
+            self.compare_with(sender)
+            self.send_at = min(self.send_at, now + self._longest_wait_s)
             return False
         self._repaired_at = now
         return True

@@ -14,6 +14,7 @@ from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.knowledge import RoutingKnowledge
 from podwire.agents.gossip.core.links.link import LinkPolicy
+from podwire.agents.gossip.core.links.merges import Merges
 from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD, LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.report import parse_report, with_report
@@ -95,6 +96,7 @@ class Router:
         )
         self._flooding = Flooding(graph, self._links)
         self._digests = Digests(graph, rng)
+        self._merges = Merges(graph, self._links, policy)
         self._advertiser = Advertiser(graph, self._links, self._tunnels)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
@@ -155,12 +157,8 @@ class Router:
 
     def link_recovered(self, address: int, now: float) -> None:
         """Exchange the state with a node on the other side of a partition that has ended."""
-        self._digests.link_recovered(address)
-        record = self._graph.failed.get(address)
-        if record is None and address in self._graph.cut_off:
-            record = self._graph.nodes.get(address)
-        if record is not None and self._digests.may_repair(now):
-            self._exchange_state(record.ip, record.port, now)
+        self._digests.compare_with(address)
+        self._merges.link_recovered(address, now)
 
     def is_accused_by_others(self, address: int) -> bool:
         """See ``LinkListener``."""
@@ -218,8 +216,8 @@ class Router:
         self._links.forget(released, now)
         if address in graph.failed:
             self._links.has_failed(address, now)
-        elif had_failed:
-            self._digests.link_recovered(address)
+        elif had_failed and address not in self._links.down:
+            self._digests.compare_with(address)
         self._watched = None
         self._digests.graph_changed(now)
         if not graph.is_full_mesh or graph.has_paths or self._links.down:
@@ -251,7 +249,7 @@ class Router:
         if (
             ping.digest
             and self._graph.is_peer(sender)
-            and self._digests.needs_repair(ping.digest, now)
+            and self._digests.needs_repair(sender, ping.digest, now)
         ):
             self._exchange_state(sender, self._graph.nodes[sender].port, now)
 
@@ -347,6 +345,7 @@ class Router:
             self._tunnels.get_timer(),
             self._flooding.send_at,
             self._digests.send_at,
+            self._merges.next_at,
             self._single_relays.ask_at,
             self._advertiser.update_at,
             self._compute_at,
@@ -372,6 +371,8 @@ class Router:
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
         self._pinger.handle_timer(now)
+        if self._merges.next_at <= now and (partner := self._merges.take(now)) is not None:
+            self._exchange_state(partner.ip, partner.port, now)
         if self._advertiser.update_at <= now:
             self._advertise(now)
         if self._compute_at <= now:

@@ -313,3 +313,14 @@ def test_a_joining_node_asks_all_seeds_although_it_has_heard_of_one_member() -> 
     node.receive_datagram(news, FIRST_IP, PORT, now=network.now)
     run(network, 1)
     assert node.is_informed
+
+
+def test_nodes_merge_with_each_part_when_many_links_recover_together() -> None:
+    nodes = 8
+    network = started(nodes)
+    cut(network, itertools.combinations(range(nodes), 2))
+    run(network, 120)
+    assert len(network.hosts[0].failed) == nodes - 1
+    network.graph.cuts.difference_update(both_ways([(one, one + 1) for one in range(nodes - 1)]))
+    run(network, 5)
+    assert [host.failed for host in network.hosts.values()] == [set()] * nodes
