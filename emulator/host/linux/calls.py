@@ -51,6 +51,11 @@ _SYS_PIDFD_OPEN: Final = 434
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
+# Since Python 3.14, defining a structure imports a module, which a container's root does not have.
+class _SockFprog(ctypes.Structure):
+    _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
+
+
 def _check(result: int, what: str) -> None:
     if result < 0:
         number = ctypes.get_errno()
@@ -116,11 +121,7 @@ def prctl(option: int, value: int) -> None:
 
 def filter_system_calls(instructions: bytes, count: int) -> None:
     """Install a filter of packed BPF instructions, for this process and its children."""
-
-    class SockFprog(ctypes.Structure):
-        _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
-
-    program = SockFprog(count, instructions)
+    program = _SockFprog(count, instructions)
     words = (ctypes.c_ulong(SECCOMP_MODE_FILTER), ctypes.byref(program))
     _check(_libc.prctl(PR_SET_SECCOMP, *words, ctypes.c_ulong(0), ctypes.c_ulong(0)), "seccomp")
 
