@@ -53,12 +53,16 @@ def _escaped_path(rest: str) -> str:
 
 
 class Url(NamedTuple):
-    """A parsed URL; ``target`` is path and query, as in the request line."""
+    """A parsed URL; ``target`` is path and query, as in the request line.
+
+    ``userinfo`` is the text before ``@``, still percent-encoded; None if there is no ``@``.
+    """
 
     scheme: str
     host: str
     port: int
     target: str
+    userinfo: str | None = None
 
     @classmethod
     def parse(cls, text: str, to_target: Callable[[str], str] = _escaped_path) -> Url:
@@ -72,7 +76,13 @@ class Url(NamedTuple):
             raise ValueError(text)
         port = parts.port or {"https": 443, "telnet": 23}.get(scheme, 80)
         target = to_target("/" + rest.removeprefix("/"))
-        return cls(scheme, parts.hostname.replace("%25", "%", 1), port, target)
+        userinfo = authority.rpartition("@")[0] if "@" in authority else None
+        return cls(scheme, parts.hostname.replace("%25", "%", 1), port, target, userinfo)
+
+    @property
+    def origin(self) -> tuple[str, str, int]:
+        """The scheme, host and port (RFC 6454)."""
+        return self.scheme, self.host, self.port
 
     @property
     def authority(self) -> str:
@@ -130,6 +140,11 @@ class Exchange:
             except BaseException:
                 self._writer.transport.abort()
                 raise
+
+    @property
+    def has_connected(self) -> bool:
+        """True once TCP has connected, even if the TLS handshake failed afterwards."""
+        return self._writer is not None
 
     @property
     def streams(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

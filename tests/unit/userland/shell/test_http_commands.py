@@ -6,10 +6,13 @@ The network is the host's here: texts and bytes are what is tested, not packets.
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import random
 import re
+import shlex
 import socket
+import struct
 from typing import TYPE_CHECKING, Any, cast
 
 import pytest
@@ -386,6 +389,90 @@ async def test_only_a_redirect_leads_elsewhere() -> None:
     async with answering(lambda *_: "404 Not Found\r\nLocation: /9\r\n") as (port, asked):
         assert (await Pod("nginx:1.7.9").run("curl", "-sL", f"127.0.0.1:{port}/0"))[0] == 0
         assert asked == [0]
+
+
+@contextlib.asynccontextmanager
+async def recording_logins() -> AsyncIterator[tuple[str, list[str | None]]]:
+    """Yield a server's authority and the Basic login of each request.
+
+    ``/go?URL`` redirects, and ``/private`` accepts only ``u:p@``.
+    """
+    logins: list[str | None] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = (await reader.readuntil(b"\r\n\r\n")).decode()
+        found = re.search(r"Authorization: Basic (\S*)", head)
+        logins.append(base64.b64decode(found[1]).decode() if found else None)
+        path, _, location = head.split()[1].partition("?")
+        status = f"302 Found\r\nLocation: {location}" if location else "200 OK"
+        if path == "/private" and logins[-1] != "u:p@":
+            status = '401 Unauthorized\r\nWWW-Authenticate: Basic realm="x"'
+        writer.write(f"HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n".encode())
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}", logins
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "at_first", "at_other"),
+    [
+        ("curl http://u:p%40@{first}/", 0, ["u:p@"], []),
+        ("curl u@{first}/", 0, ["u:"], []),
+        ("curl u:%00@{first}/", 3, [], []),
+        ("curl -u a:b u:p@{first}/", 0, ["a:b"], []),
+        ("curl -L u:p@{first}/go?http://{first}/", 0, ["u:p", "u:p"], []),
+        ("curl -L u:p@{first}/go?http://v:w@{first}/", 0, ["u:p", "v:w"], []),
+        ("curl -L u:p@{first}/go?http://{other}/", 0, ["u:p"], [None]),
+        ("curl -L -u a:b {first}/go?http://{other}/", 0, ["a:b"], [None]),
+        ("curl -L -H 'Authorization: Basic YTpi' {first}/go?http://{other}/", 0, ["a:b"], [None]),
+        ("curl http:/{first}/", 0, [None], []),
+        ("curl http:///{first}/", 0, [None], []),
+        ("curl http:////{first}/", 3, [], []),
+        ("curl -L {first}/go?http:/{other}/", 0, [None], [None]),
+        ("curl --resolve A.Test:{port}:127.0.0.1 a.tEST:{port}", 0, [None], []),
+        ("wget -O- http://u:p@{first}/", 0, [None], []),
+        ("wget -O- http://u:p%40@{first}/go?/private", 0, [None, None, "u:p@"], []),
+        ("wget -O- http://u:wrong@{first}/private", 6, [None, "u:wrong"], []),
+        ("wget -O- http://u:p%40@{first}/go?http://{other}/private", 6, [None], [None]),
+        ("busybox wget -O- http://u:p%40@{first}/go?/private", 0, ["u:p@", "u:p@"], []),
+        ("busybox wget -O- http://u@{first}/go?http://{other}/", 0, ["u"], ["u"]),
+    ],
+)
+async def test_urls_reach_their_servers_with_the_credentials_that_the_real_clients_send(
+    command: str, code: int, at_first: list[str | None], at_other: list[str | None]
+) -> None:
+    async with (
+        recording_logins() as (first, first_logins),
+        recording_logins() as (other, other_logins),
+    ):
+        line = command.format(first=first, other=other, port=first.partition(":")[2])
+        style = "busybox" if line.startswith("busybox") else "gnu"
+        argv = shlex.split(line.removeprefix("busybox "))
+        status, _, log = await Pod("nginx:1.7.9").run(*argv, style=style)
+    assert (status, first_logins, other_logins) == (code, at_first, at_other)
+    assert "p%40" not in log
+
+
+@pytest.mark.parametrize(
+    ("resets", "message"),
+    [(False, "OpenSSL SSL_connect: SSL_ERROR_SYSCALL"), (True, "Recv failure: Connection reset")],
+)
+async def test_a_connection_that_ends_in_the_handshake_is_a_tls_error(
+    resets: bool, message: str
+) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        record_header = await reader.readexactly(5)
+        await reader.readexactly(int.from_bytes(record_header[3:]))
+        linger = struct.pack("ii", resets, 0)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+        status, _, log = await Pod("nginx:1.7.9").run("curl", "-ksS", url)
+    assert status == 35
+    assert log.startswith(f"curl: (35) {message}")
 
 
 async def test_whoami_reports_the_client_and_its_request() -> None:

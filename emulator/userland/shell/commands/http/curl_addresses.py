@@ -28,7 +28,7 @@ def _given(options: Options, url: Url) -> list[str]:
     """Return the addresses of the first --resolve that matches."""
     for entry in options.resolve:
         host, port, addresses = [*entry.split(":", 2), "", ""][:3]
-        if host in (url.host, "*") and port == str(url.port):
+        if host.lower() in (url.host, "*") and port == str(url.port):
             return [unbracketed(each) for each in addresses.split(",")]
     return []
 

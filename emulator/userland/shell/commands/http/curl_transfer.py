@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import posixpath
 import ssl
@@ -12,9 +11,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
-from podwire.emulator.base.http_head import WHITESPACE, join_head, to_bytes, to_text
+from podwire.emulator.base.http_head import WHITESPACE, join_head, to_text
 from podwire.emulator.base.http_urls import resolved
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.shell.commands.http.credentials import CurlCredentials
 from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
 from podwire.emulator.userland.shell.commands.http.curl_body import (
     JSON,
@@ -30,7 +30,11 @@ from podwire.emulator.userland.shell.commands.http.curl_options import (
 )
 from podwire.emulator.userland.shell.commands.http.curl_telnet import session
 from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
-from podwire.emulator.userland.shell.commands.http.targets import curl_redirect, curl_target
+from podwire.emulator.userland.shell.commands.http.targets import (
+    curl_redirect,
+    curl_target,
+    curl_url,
+)
 from podwire.emulator.userland.shell.context import (
     ShellContext,
     os_error_text,
@@ -59,6 +63,8 @@ _OTHER_SCHEMES: Final = (
     *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),
     *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps", "tftp"),
 )
+# The headers of -H that do not follow a redirect to another origin.
+_CONFIDENTIAL_HEADERS: Final = ("authorization", "cookie")
 
 
 class CurlError(Exception):
@@ -90,9 +96,12 @@ def user_agent(ctx: ShellContext) -> str:
 
 
 async def perform(ctx: ShellContext, options: Options, transfer: Transfer) -> None:
-    url_text = transfer.url
+    url_text = transfer.url = curl_url(transfer.url)
+    credentials = CurlCredentials(options.user)
     while True:
-        await _one(ctx, options, transfer, url_text)
+        url = _checked_url(ctx, options, transfer, url_text)
+        credentials.visit(url)
+        await _one(ctx, options, transfer, url, credentials)
         location = transfer.location
         if not (options.on("location") and location):
             return
@@ -103,8 +112,9 @@ async def perform(ctx: ShellContext, options: Options, transfer: Transfer) -> No
         url_text = transfer.url = curl_redirect(resolved(url_text, location))
 
 
-async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> None:
-    url = _checked_url(ctx, options, transfer, text)
+async def _one(
+    ctx: ShellContext, options: Options, transfer: Transfer, url: Url, credentials: CurlCredentials
+) -> None:
     # --connect-timeout includes the lookup.
     limit_s = options.connect_timeout
     deadline = asyncio.get_running_loop().time() + limit_s if limit_s else None
@@ -128,7 +138,7 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
             await _telnet(ctx, exchange, transfer)
             _log(ctx, options, "* Closing connection 0")
             return
-        await _send_and_receive(ctx, options, exchange, transfer, url)
+        await _send_and_receive(ctx, options, exchange, transfer, url, credentials)
         _log(ctx, options, f"* Connection #0 to host {url.host} left intact")
 
 
@@ -142,7 +152,9 @@ def _checked_url(ctx: ShellContext, options: Options, transfer: Transfer, text: 
     try:
         url = Url.parse(text, partial(curl_target, path_as_is=options.on("path-as-is")))
     except ValueError:
-        raise CurlError(3, "URL using bad/illegal format or missing URL") from None
+        url = None
+    if url is None or "%00" in (url.userinfo or ""):
+        raise CurlError(3, "URL using bad/illegal format or missing URL")
     if url.scheme in _OTHER_SCHEMES:
         raise not_emulated(f'the protocol "{url.scheme}"')
     # A redirect must not lead to telnet.
@@ -155,7 +167,12 @@ def _checked_url(ctx: ShellContext, options: Options, transfer: Transfer, text: 
 
 
 async def _send_and_receive(
-    ctx: ShellContext, options: Options, exchange: Exchange, transfer: Transfer, url: Url
+    ctx: ShellContext,
+    options: Options,
+    exchange: Exchange,
+    transfer: Transfer,
+    url: Url,
+    credentials: CurlCredentials,
 ) -> None:
     body = await _body(ctx, options)
     target = url.target
@@ -164,7 +181,7 @@ async def _send_and_receive(
         body = Body(b"")
     if options.upload and target.endswith("/"):
         target += posixpath.basename(options.upload)
-    method, headers = _request(ctx, options, url, body)
+    method, headers = _request(ctx, options, url, body, credentials)
     version = "1.0" if options.on("http1.0") else "1.1"
     lines = [f"{method} {target} HTTP/{version}", *headers]
     transfer.method = method
@@ -276,6 +293,8 @@ async def _connect(
     except OSError as error:
         if isinstance(error, TimeoutError) and limit.expired():
             raise failed(28, "Timeout was reached") from None
+        if exchange.has_connected:
+            raise _interrupted_handshake(error, url) from None
         code = 28 if linux.errno_of(error) == linux.ETIMEDOUT else 7
         raise failed(
             code,
@@ -289,6 +308,17 @@ async def _connect(
     transfer.connects += 1
     transfer.remote_ip, transfer.remote_port = exchange.address.partition("%")[0], url.port
     transfer.local = exchange.local
+
+
+def _interrupted_handshake(error: OSError, url: Url) -> CurlError:
+    """Return the error for a connection that ends during the TLS handshake, without an alert."""
+    # asyncio aborts a handshake that takes too long, and reports EOF as a reset without errno.
+    if isinstance(error, (ConnectionAbortedError, TimeoutError)):
+        return CurlError(28, "SSL connection timeout")
+    if error.errno:
+        return CurlError(35, f"Recv failure: {os_error_text(error)}")
+    peer = f"{url.host}:{url.port}"
+    return CurlError(35, f"OpenSSL SSL_connect: SSL_ERROR_SYSCALL in connection to {peer} ")
 
 
 async def _body(ctx: ShellContext, options: Options) -> Body:
@@ -307,16 +337,17 @@ async def _body(ctx: ShellContext, options: Options) -> Body:
     return Body(b"")
 
 
-def _request(ctx: ShellContext, options: Options, url: Url, body: Body) -> tuple[str, list[str]]:
+def _request(
+    ctx: ShellContext, options: Options, url: Url, body: Body, credentials: CurlCredentials
+) -> tuple[str, list[str]]:
     """Return the method and the header lines."""
     sends = bool(options.data or options.form) and not options.on("get")
     method = "PUT" if options.upload else "POST" if sends else "GET"
     if options.on("head"):
         method = "HEAD"
-    user = base64.b64encode(to_bytes(options.user)).decode()
     own = [
         ("Host", url.authority),
-        ("Authorization", f"Basic {user}" if user else ""),
+        ("Authorization", credentials.authorization),
         ("Range", f"bytes={options.range}" if options.range else ""),
         ("User-Agent", options.agent or user_agent(ctx)),
         ("Accept", JSON if body.type == JSON else "*/*"),
@@ -326,6 +357,8 @@ def _request(ctx: ShellContext, options: Options, url: Url, body: Body) -> tuple
     ]
     given = [_given_header(each) for each in options.headers]
     replaced = {name for name, _ in given}
+    if not credentials.is_first_origin:
+        given = [(name, line) for name, line in given if name not in _CONFIDENTIAL_HEADERS]
     # Only the first Host counts, and it keeps the first place.
     lines = [line for name, line in given if name == "host"][:1]
     lines += [f"{name}: {value}" for name, value in own if value and name.lower() not in replaced]
@@ -357,7 +390,7 @@ def _given_header(argument: str) -> tuple[str, str]:
 def _note(transfer: Transfer, head: Head) -> None:
     transfer.status = head.status
     transfer.version = head.version
-    transfer.location = head.get("Location") if 300 <= head.status < 400 else ""
+    transfer.location = curl_url(head.get("Location")) if 300 <= head.status < 400 else ""
     transfer.retry_after_s = whole_number(head.get("Retry-After")) or 0
     transfer.content_type = head.get("Content-Type")
     transfer.header_size += len(join_head(head.lines))

@@ -1,4 +1,4 @@
-"""How curl and GNU wget turn the rest of a URL, after its authority, into a request target."""
+"""How curl and GNU wget normalize a URL, and turn its path and query into a request target."""
 
 from __future__ import annotations
 
@@ -10,10 +10,16 @@ from urllib.parse import quote
 from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.base.http_urls import split_url, without_dot_segments
 
+_SCHEME_AND_SLASHES: Final = re.compile(r"\A([A-Za-z][A-Za-z0-9+.-]*):/{1,3}(?!/)")
 _NOT_ASCII: Final = re.compile(r"[^\x00-\x7f]+")
 _SPACE_OR_CONTROL: Final = re.compile(r"[\x00-\x20\x7f]")
 _LONE_PERCENT: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _WGET_SAFE: Final = "".join(each for each in string.punctuation if each not in '"<>\\^`{|}')
+
+
+def curl_url(text: str) -> str:
+    """Return a URL with two slashes after its scheme, where curl accepts one to three."""
+    return _SCHEME_AND_SLASHES.sub(r"\1://", text)
 
 
 def curl_target(rest: str, *, path_as_is: bool = False) -> str:

@@ -36,7 +36,11 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
     log = (lambda line: None) if options.quiet else ctx.err
     try:
         url = parse_url(ctx, text)
+        userinfo = None
         for _ in range(MAX_REDIRECTS):
+            # busybox keeps the credentials after a redirect, even for another host.
+            if url.userinfo is not None:
+                userinfo = url.userinfo
             server = proxy_for(ctx, options, url) or url
             try:
                 address = await busybox_resolve(ctx, server.host, version=options.version)
@@ -45,7 +49,7 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
             log(f"Connecting to {server.authority} ({join_host_port(address, server.port)})\n")
             async with Exchange(ctx.network, address, server.port) as exchange:
                 await _busybox_connect(exchange, options, address)
-                method, head = await send_request(ctx, options, exchange, url)
+                method, head = await send_request(ctx, options, exchange, url, userinfo)
                 if options.server_response:
                     log("".join(f"  {line}\n" for line in head.lines))
                 location = head.get("Location")

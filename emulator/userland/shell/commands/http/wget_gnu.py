@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.http_urls import resolved, split_url, with_scheme
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.shell.commands.http.credentials import with_hidden_password
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
     MAX_REDIRECTS,
@@ -22,6 +23,7 @@ from podwire.emulator.userland.shell.commands.http.wget_transfer import (
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 from podwire.emulator.userland.shell.http import Exchange, Url
 from podwire.emulator.userland.shell.names import ResolveError, resolve_all
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,14 +45,15 @@ def _stamp(ctx: ShellContext) -> str:
 async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
     """Retrieve a URL, with retries after timeouts; returns the exit status."""
     log = (lambda line: None) if options.quiet or options.terse else ctx.err
-    shown = with_scheme(text)
-    if not split_url(shown)[2]:
-        shown += "/"
+    address = with_scheme(text)
+    if not split_url(address)[2]:
+        address += "/"
+    shown = with_hidden_password(address)
     for attempt in range(1, options.tries + 1):
         again = f"(try:{attempt:2d})  " if attempt > 1 else ""
         log(f"--{_stamp(ctx)}--  {again}{shown}\n")
         try:
-            await _gnu_once(ctx, options, shown, log)
+            await _gnu_once(ctx, options, address, log)
         except FailureError as error:
             log(f"{error}\n")
             _log_terse(ctx, options, f"{shown}:\n{str(error).rstrip()}")
@@ -65,29 +68,57 @@ async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
 
 
 async def _gnu_once(
-    ctx: ShellContext, options: Options, shown: str, log: Callable[[str], None]
+    ctx: ShellContext, options: Options, address: str, log: Callable[[str], None]
 ) -> None:
-    for _ in range(MAX_REDIRECTS):
-        url = parse_url(ctx, shown)
+    redirects = 0
+    # GNU wget sends the URL's credentials only after the server has asked for them.
+    is_challenged = False
+    while redirects < MAX_REDIRECTS:
+        url = parse_url(ctx, address)
         proxy = proxy_for(ctx, options, url)
         addresses = await _addresses(ctx, options, proxy or url, log)
         async with await _connect(ctx, options, proxy or url, addresses, log) as exchange:
             log(f"connected.\n{'Proxy' if proxy else 'HTTP'} request sent, awaiting response... ")
-            method, head = await send_request(ctx, options, exchange, url)
+            userinfo = url.userinfo if is_challenged else None
+            method, head = await send_request(ctx, options, exchange, url, userinfo)
             log(f"{head.status} {head.reason}\n")
             if options.server_response:
                 log("".join(f"  {line}\n" for line in head.lines))
             location = head.get("Location")
             if 300 <= head.status < 400 and location:
                 log(f"Location: {location} [following]\n")
-                shown = resolved(shown, location, normalizes_base=False)
-                log(f"--{_stamp(ctx)}--  {shown}\n")
+                address = resolved(address, location, normalizes_base=False)
+                log(f"--{_stamp(ctx)}--  {with_hidden_password(address)}\n")
+                redirects += 1
+                is_challenged = False
+                continue
+            if head.status == 401:
+                challenge = "" if is_challenged else _basic_challenge(url, head)
+                if not challenge:
+                    raise FailureError(6, "\nUsername/Password Authentication Failed.")
+                log(f"Authentication selected: {challenge}\n")
+                is_challenged = True
                 continue
             if head.status >= 400:
                 raise FailureError(8, f"{_stamp(ctx)} ERROR {head.status}: {head.reason}.\n")
             await _gnu_save(ctx, options, exchange, method, head, url, log)
             return
     raise FailureError(8, f"{MAX_REDIRECTS} redirections exceeded.")
+
+
+def _basic_challenge(url: Url, head: Head) -> str:
+    """Return the Basic challenge of a response if the URL has a password for it, else ""."""
+    if ":" not in (url.userinfo or ""):
+        return ""
+    challenges = {}
+    for line in head.lines[1:]:
+        name, _, value = line.partition(":")
+        if name.lower() == "www-authenticate":
+            challenge = value.strip()
+            challenges[challenge.partition(" ")[0].lower()] = challenge
+    if "basic" not in challenges and challenges.keys() & {"digest", "ntlm"}:
+        raise not_emulated("authentication other than Basic")
+    return challenges.get("basic", "")
 
 
 async def _connect(

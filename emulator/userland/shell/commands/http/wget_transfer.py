@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import posixpath
 from typing import TYPE_CHECKING
-from urllib.parse import unquote_to_bytes
 
 from podwire.emulator.base.http_head import WHITESPACE, head_lines, to_bytes
 from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
+from podwire.emulator.userland.shell.commands.http.credentials import basic_authorization
 from podwire.emulator.userland.shell.commands.http.targets import gnu_wget_target
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.http import (
@@ -65,9 +64,9 @@ def proxy_for(ctx: ShellContext, options: Options, url: Url) -> Url | None:
 
 
 async def send_request(
-    ctx: ShellContext, options: Options, exchange: Exchange, url: Url
+    ctx: ShellContext, options: Options, exchange: Exchange, url: Url, userinfo: str | None
 ) -> tuple[str, Head]:
-    """Send the request; returns its method and the response's headers."""
+    """Send the request, authorized by any ``userinfo``; returns its method and the response."""
     busybox = ctx.style == "busybox"
     method = "POST" if options.post else "HEAD" if options.spider else "GET"
     agent = options.agent or ("Wget" if busybox else "Wget/1.21.3")
@@ -75,12 +74,13 @@ async def send_request(
     if not busybox:
         headers += [("Accept", "*/*"), ("Accept-Encoding", "identity")]
     headers.append(("Connection", "close" if busybox else "Keep-Alive"))
+    if userinfo is not None:
+        headers.append(("Authorization", basic_authorization(userinfo)))
     target = url.target
-    if proxy_for(ctx, options, url):
+    if proxy := proxy_for(ctx, options, url):
         target = f"http://{url.authority}{target}"
-        if login := ctx.env["http_proxy"].removeprefix("http://").rpartition("@")[0]:
-            token = base64.b64encode(unquote_to_bytes(login)).decode()
-            headers.append(("Proxy-Authorization", f"Basic {token}"))
+        if proxy.userinfo:
+            headers.append(("Proxy-Authorization", basic_authorization(proxy.userinfo)))
         headers += [] if busybox else [("Proxy-Connection", "Keep-Alive")]
     body = to_bytes(options.post)
     if body:
