@@ -18,7 +18,7 @@ from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
 from podwire.emulator.kube.client.discovery import discover
-from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.metallb import kinds as metallb
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
@@ -26,6 +26,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
@@ -98,13 +99,14 @@ async def gather(
         except PodwireError as error:
             return str(error)
 
-    (objects, api_error), states = await asyncio.gather(
+    (objects, api_error, tls_failure), states = await asyncio.gather(
         _objects(api, status, timeout_s), asyncio.gather(*map(state_of, machines))
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
     logs = await dns_logs(api, objects.get("Pod", ()))
     evidence = evidence_of(await with_all_faults(status), named, objects, api_error, logs)
-    return evidence.with_facts(dns_reviews=await dns_reviews(evidence, status, transport))
+    reviews = await dns_reviews(evidence, status, transport)
+    return evidence.with_facts(dns_reviews=reviews, api_tls_failure=tls_failure)
 
 
 def evidence_of(
@@ -155,11 +157,11 @@ def versions_of(status: ClusterStatus) -> tuple[int, ...]:
 
 async def _objects(
     api: RestClient, status: ClusterStatus, timeout_s: float
-) -> tuple[dict[str, Sequence[Object]], str]:
-    """Return the objects by kind, or none and the reason."""
+) -> tuple[dict[str, Sequence[Object]], str, TlsFailure | None]:
+    """Return the objects by kind, or none, the reason and any failure of TLS."""
     # An API server that hangs would delay the result by a minute.
     if why := why_down(status["controlplane"]):
-        return {}, why
+        return {}, why, None
     custom = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
@@ -171,12 +173,17 @@ async def _objects(
                 *(list_if_defined(api, each) for each in custom),
             )
     except TimeoutError:
-        return {}, f"the API server has not responded for {timeout_s:.0f} s"
+        return {}, f"the API server has not responded for {timeout_s:.0f} s", None
+    except ApiUnreachableError as error:
+        return {}, str(error), error.tls_failure
     except (PodwireError, OSError) as error:
-        return {}, str(error)
+        return {}, str(error), None
     kinds = [each.kind for each in (*RESOURCES, resource.CONFIGMAPS)]
     kinds += [f"{each.kind}.{each.group}" for each in custom]
-    return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
+    objects: dict[str, Sequence[Object]] = {
+        kind: found.items for kind, found in zip(kinds, lists, strict=True) if found
+    }
+    return objects, "", None
 
 
 def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:

@@ -17,12 +17,14 @@ from podwire.emulator.diagnosis.gather import (
     list_if_defined,
 )
 from podwire.emulator.kube.client import resource
+from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.metallb import kinds as metallb
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -48,6 +50,7 @@ class WatchedObjects:
         self._changed: set[str] = set()
         self._asked_at: float | None = None
         self._error = ""
+        self.tls_failure: TlsFailure | None = None
         self.dns_logs: dict[str, str] = {}
         # Set after the first lists, or the first failure.
         self.has_result = asyncio.Event()
@@ -73,7 +76,11 @@ class WatchedObjects:
             try:
                 await self._watch(network)
             except* (PodwireError, OSError) as errors:
-                self._error = str(errors.exceptions[0])
+                error = errors.exceptions[0]
+                self._error = str(error)
+                self.tls_failure = (
+                    error.tls_failure if isinstance(error, ApiUnreachableError) else None
+                )
             self.has_result.set()
             await asyncio.sleep(CHECK_INTERVAL_S)
 
@@ -114,7 +121,7 @@ class WatchedObjects:
         """Make one request, because a watch of a server that hangs is merely quiet."""
         self._asked_at = asyncio.get_running_loop().time()
         await self._api.raw("GET", "/version")
-        self._asked_at = None
+        self._asked_at = self.tls_failure = None
 
     def _informer(self, kind: str, what: resource.Resource, namespace: str) -> Informer:
         def changed(_event: str, old: Object | None, new: Object | None) -> None:

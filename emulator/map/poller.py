@@ -287,7 +287,7 @@ class Poller:
         api_error = why_down(status["controlplane"]) or api_error
         return evidence_of(
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
-        ).with_facts(dns_reviews=self._dns_reviews)
+        ).with_facts(dns_reviews=self._dns_reviews, api_tls_failure=self._objects.tls_failure)
 
     def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
         evidence, now = self._evidence(status), self._clock()

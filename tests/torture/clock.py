@@ -185,7 +185,7 @@ def outlive_certificates(library: Path, network: str) -> None:
 
         def names_the_remedy() -> bool:
             report = cluster.podwire.podwire("diagnose", check=False)
-            return "'podwire stop' and 'podwire start'" in report.out + report.err
+            return "renew the certificates with 'podwire stop" in report.out + report.err
 
         wait_for("the remedy in diagnose", names_the_remedy, every_s=5)
         restart(cluster)

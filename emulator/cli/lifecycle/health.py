@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.tls.failures import tls_failure_of
+from podwire.emulator.cluster.state.contents import PKI
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET, machine_socket
 from podwire.emulator.host.control.client import ServerClient
@@ -82,6 +84,25 @@ async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:
     """Give a responding etcd its ``faults``; with one it rejects writes, and is not ready."""
     if etcd.get("responding") and (faults := await _etcd_faults(control)) is not None:
         etcd["faults"], etcd["ready"] = faults, not faults
+
+
+async def check_api_tls(controlplane: ComponentStatus, directory: str) -> None:
+    """Give a ready control plane a fault if clients that trust the cluster's CA reject it."""
+    if not controlplane.get("ready"):
+        return
+    server = urlsplit(controlplane["server"])
+    try:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(Path(directory, PKI, "ca.crt"))
+    except OSError:
+        return  # a directory that only nodes use may have no CA
+    try:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(server.hostname, server.port, ssl=context)
+        writer.transport.abort()
+    except OSError as error:
+        if failure := tls_failure_of(error):
+            controlplane["faults"] = [*controlplane.get("faults", ()), str(failure)]
 
 
 async def write_fault(status: ClusterStatus) -> str:

@@ -17,7 +17,12 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines, router_lines
-from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
+from podwire.emulator.cli.lifecycle.health import (
+    check_api_tls,
+    check_etcd_writes,
+    check_health,
+    disk_faults,
+)
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.topology import active_faults, events_of
@@ -133,6 +138,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         status = await _checked(args, status)
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
+    await check_api_tls(status["controlplane"], status["directory"])
     await add_bgp_sessions(machines_of(status))
     status["faults"] = disk_faults(status["directory"])
     active = await active_faults(status)

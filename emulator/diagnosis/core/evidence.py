@@ -13,6 +13,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
     from podwire.emulator.host.control.reasons import Question, Reason
@@ -49,6 +50,8 @@ class Evidence:
     topology: Topology = field(default_factory=Topology)
     objects: Mapping[str, Sequence[Object]] = field(default_factory=dict)
     api_error: str = ""
+    # Set if the API server is running, and only TLS makes it unavailable.
+    api_tls_failure: TlsFailure | None = None
     nodes: Mapping[str, NodeState] = field(default_factory=dict)
     silent: Mapping[str, str] = field(default_factory=dict)
     # The last lines of the log of each DNS pod that is not ready, by its name.

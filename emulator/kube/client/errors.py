@@ -9,6 +9,8 @@ from podwire.emulator.base.errors import PeerError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.emulator.base.tls.failures import TlsFailure
+
 
 class ApiError(PeerError):
     """The API server responded with a failure Status.
@@ -71,13 +73,20 @@ class ApiUnreachableError(PeerError):
 
     ``sent`` is False if the request certainly did not reach the server; ``logged`` is True if the
     client has already logged that the server does not answer.  ``errno`` is that of the socket, if
-    it had one.
+    it had one.  ``tls_failure`` is set if the server accepted the connection, but TLS failed.
     """
 
     def __init__(
-        self, message: str, *, sent: bool, logged: bool = False, errno: int | None = None
+        self,
+        message: str,
+        *,
+        sent: bool,
+        logged: bool = False,
+        errno: int | None = None,
+        tls_failure: TlsFailure | None = None,
     ) -> None:
         super().__init__(message)
         self.errno = errno
+        self.tls_failure = tls_failure
         self.sent = sent
         self.logged = logged

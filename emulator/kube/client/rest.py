@@ -12,6 +12,7 @@ from yarl import URL
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
+from podwire.emulator.base.tls.failures import tls_failure_of
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
 from podwire.emulator.kube.apimachinery.request_size import check_url_size
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -68,8 +69,6 @@ KEEPALIVE_S = 60.0
 # keepalive detects a dead connection much earlier.
 WATCH_SLACK_S = 15.0
 
-# OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
-_DATE_ERRORS: Final = {9: "is not valid yet", 10: "has expired"}
 _RETRY = BackoffPolicy(0.02, 1.0, jitter=Jitter(least=1.0, spread=1.0))
 
 
@@ -498,26 +497,21 @@ class RestClient:
     def _unreachable(
         self, method: str, path: str, error: BaseException, *, sent: bool
     ) -> ApiUnreachableError:
+        tls_failure = tls_failure_of(error)
         if isinstance(error, aiohttp.ClientPayloadError):
             what = "the connection closed in the middle of the response"
-        elif (dates := _certificate_dates(error)) is not None:
-            what = (
-                f"its certificate {dates}. Check the host's clock; if it is right, renew the "
-                "certificates with 'podwire stop' and 'podwire start'"
-            )
+        elif tls_failure is not None:
+            what = str(tls_failure)
         else:
             what = str(error) or type(error).__name__
         return ApiUnreachableError(
             f"API server {self.config.server}: {method} {path}: {what}",
             sent=sent,
             logged=self._notices is not None,
-            errno=error.errno if isinstance(error, OSError) else None,
+            # The number in an error of TLS is OpenSSL's, not the socket's.
+            errno=error.errno if isinstance(error, OSError) and not tls_failure else None,
+            tls_failure=tls_failure,
         )
-
-
-def _certificate_dates(error: BaseException) -> str | None:
-    """Return what is wrong with the dates of the server's certificate, if they caused the error."""
-    return _DATE_ERRORS.get(getattr(error.__cause__, "verify_code", 0))
 
 
 def _selectors(label_selector: str, field_selector: str) -> dict[str, str]:

@@ -26,6 +26,7 @@ from podwire.emulator.net.topology import MANAGEMENT
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Device, SystemPodState
     from podwire.emulator.net.topology import Interface, Machine
@@ -56,7 +57,10 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
     silent = dict(evidence.silent)
     silent |= {name: "" for name in _SERVERS if name in known and known[name].state in _STATES}
     if evidence.api_error and not silent.keys() & _SERVERS.keys():
-        silent[API_SERVER] = evidence.api_error
+        if evidence.api_tls_failure is None:
+            silent[API_SERVER] = evidence.api_error
+        else:
+            yield _failed_tls(evidence.api_tls_failure)
     yield from _lost_hosts(evidence)
     for name, reason in silent.items():
         is_starting = name in evidence.starting and name not in _SERVERS
@@ -81,6 +85,14 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         remedy = f"Restore it: {suggest('heal', name)}"
         finding = about_machine(FindingKind.MACHINE_SLOW, Depth.MACHINE, name, cause, remedy)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def _failed_tls(failure: TlsFailure) -> Obstacle:
+    """Return the obstacle of an API server that is running, but with which TLS fails."""
+    cause = f"The API server is unavailable because {failure.problem}"
+    kind, so = FindingKind.MACHINE_DOWN, "clients cannot connect to it"
+    finding = about_machine(kind, Depth.MACHINE, API_SERVER, cause, failure.remedy, so=so)
+    return Obstacle(finding, Breaks.EVERYTHING, frozenset([API_SERVER]))
 
 
 def _restart(evidence: Evidence, name: str) -> str:

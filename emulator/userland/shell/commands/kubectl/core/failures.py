@@ -42,7 +42,7 @@ def describe_silence(error: ApiUnreachableError, server: str) -> str:
             f"The connection to the server {address} was refused - did you specify the right host "
             "or port?\n"
         )
-    if not linux.errno_of(error) and "ertificate" in str(error):
-        return f"Unable to connect to the server: {error}\n"
+    if error.tls_failure is not None:
+        return f"Unable to connect to the server: {error.tls_failure}\n"
     reason = _REASONS.get(linux.errno_of(error), "i/o timeout")
     return f"Unable to connect to the server: dial tcp {address}: {reason}\n"
