@@ -153,7 +153,9 @@ class Rest:
         repeats = strategy.advises_on_update
         if repeats is None:
             repeats = strategy.has_generation
-        if not is_new and (call.subresource or not repeats):
+        # The rules of a schema apply to the status too, and so do the warnings about them.
+        is_covered = not call.subresource or (call.subresource == "status" and strategy.has_schema)
+        if not is_new and not (is_covered and repeats):
             return found
         return (*strategy.advise(obj), *found)
 

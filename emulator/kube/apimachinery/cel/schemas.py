@@ -166,6 +166,8 @@ class SchemaRules:
     def validate(self, value: Object, old: Object | None, *, transitions: bool) -> list[FieldError]:
         """Evaluate an object's rules: those that compare it with the old one, or all others."""
         out: list[FieldError] = []
+        if transitions:
+            out += self._root.compile_errors(value, old, "")
         try:
             self._root.validate(value, old, "", Budget(), out, transitions=transitions)
         except TooMuchWorkError:
@@ -247,6 +249,9 @@ class _Part:
             for place, each in children(schema)
             if has_rules(each)
         }
+        self.has_invalid: bool = bool(self.invalid) or any(
+            part.has_invalid for part in self.parts.values()
+        )
 
     def warnings(self, path: str) -> Iterator[str]:
         """Yield a warning for each rule, here or below, that does not apply as it is written."""
@@ -256,6 +261,19 @@ class _Part:
                 yield f"the CustomResourceDefinition's rule {where} {stored.warning}"
         for key, part in self.parts.items():
             yield from part.warnings(f"{path}[*]" if key.startswith("*") else f"{path}.{key}")
+
+    def compile_errors(self, value: Any, old: Any, path: str) -> Iterator[FieldError]:
+        """Yield an error for each invalid rule of a new value, here or below.
+
+        Nothing within an unchanged value fails, so existing objects can be labeled and deleted.
+        """
+        if not self.has_invalid or value is None or value == old:
+            return
+        if path or _without_metadata(value) != _without_metadata(old):
+            for error in self.invalid:
+                yield fe.invalid(path or "<nil>", self.schema.get("type"), error)
+        for part, member, before, where in self._members(value, old, path):
+            yield from part.compile_errors(member, before, where)
 
     def validate(
         self,
@@ -269,28 +287,28 @@ class _Part:
     ) -> None:
         if value is None:
             return
-        # Only a new value fails, so that existing objects can still be labeled and deleted.
-        if transitions and self.invalid and _without_metadata(value) != _without_metadata(old):
-            kind = self.schema.get("type")
-            out += [fe.invalid(path or "<nil>", kind, error) for error in self.invalid]
         rules = [each for each in self.rules if each.is_transition == transitions]
         if rules:
             itself = converted(value, self.schema)
             before = None if old is None else converted(old, self.schema)
             for rule in rules:
                 self._evaluate_rule(rule, itself, before, path, budget, out)
+        for part, member, old_member, where in self._members(value, old, path):
+            part.validate(member, old_member, where, budget, out, transitions=transitions)
+
+    def _members(self, value: Any, old: Any, path: str) -> Iterator[tuple[_Part, Any, Any, str]]:
+        """Yield the part, value, old value and path of each field or item that has rules."""
         if isinstance(value, dict):
             had = old if isinstance(old, dict) else {}
             for key, each in value.items():
                 part = self.parts.get(key) or self.parts.get("*additionalProperties")
                 if part is not None:
-                    where = f"{path}.{key}" if path else key
-                    part.validate(each, had.get(key), where, budget, out, transitions=transitions)
+                    yield part, each, had.get(key), f"{path}.{key}" if path else key
         elif isinstance(value, list) and (part := self.parts.get("*items")):
             olds = self._by_keys(old)
             for i, each in enumerate(value):
                 before = olds.get(self._keys(each)) if olds else None
-                part.validate(each, before, f"{path}[{i}]", budget, out, transitions=transitions)
+                yield part, each, before, f"{path}[{i}]"
 
     def _by_keys(self, old: Any) -> dict[str, Any]:
         """Old members of a list whose members have keys; those of others cannot be correlated."""

@@ -245,3 +245,33 @@ def test_rules_see_the_metadata_that_an_embedded_resource_declares() -> None:
     inner = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": fields}
     wanted = schema({"rule": "self.inner.metadata.namespace == 'a'"}, inner=inner)
     assert check_schema(wanted, "s") == []
+
+
+BROKEN = {"type": "string", "x-kubernetes-validations": [{"rule": "size(self) >"}]}
+BROKEN_FIELD = {"type": "object", "properties": {"a": BROKEN}}
+
+
+@pytest.mark.parametrize(
+    ("items", "old", "new"),
+    [
+        (BROKEN, "x", "y"),
+        (BROKEN_FIELD, {"a": "x"}, {"a": "y"}),
+        ({"type": "array", "items": BROKEN}, ["x"], ["y"]),
+    ],
+)
+def test_a_stored_invalid_rule_accepts_the_items_of_an_unchanged_array(
+    items: Obj, old: Any, new: Any
+) -> None:
+    wanted = schema(array={"type": "array", "items": items})
+    assert said(wanted, {"array": [old]}, {"array": [old]}) == []
+    assert said(wanted, {"array": [old], "min": 2}, {"array": [old], "min": 1}) == []
+    (error,) = said(wanted, {"array": [new]}, {"array": [old]})
+    assert error.startswith("spec.array[0]")
+    assert "rule compile error" in error
+
+
+def test_a_stored_invalid_rule_ignores_only_the_metadata_of_the_object() -> None:
+    wanted = schema({"rule": "self >"}, metadata={"type": "string"})
+    assert len(said(wanted, {"metadata": "x"}, {"metadata": "y"})) == 1
+    at_root = with_rules(Strategy(), BROKEN | {"type": "object"})
+    assert at_root.validate_update({"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}) == []
