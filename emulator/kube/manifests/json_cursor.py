@@ -12,7 +12,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.emulator.base.files.yaml_limits import MAX_DEPTH, TOO_DEEP, LimitError, utf8_size
-from podwire.emulator.kube.manifests.cursor import ITEMS, START, Place
+from podwire.emulator.kube.manifests.cursor import ITEMS, START, ManifestError, Place
 from podwire.emulator.kube.manifests.scalars import json_number
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ _DOCUMENT: Final = re.compile(r"[{\[]|null\s")
 _BRACKET: Final = re.compile(r"[][{}]")
 
 
-class NotJsonError(Exception):
+class NotJsonError(ManifestError):
     """The current document is not JSON, but it may be YAML."""
 
 
@@ -97,9 +97,11 @@ class JsonCursor:
     def fields(self, mapping: Object) -> Iterator[None]:
         """See ``Cursor``."""
         for _ in self._members("}"):
+            if not self._text.startswith('"', self._offset):
+                raise self._error("expecting property name enclosed in double quotes")
             key = self.value()
-            if not isinstance(key, str) or not self._take(":"):
-                raise NotJsonError
+            if not self._take(":"):
+                raise self._error("expecting ':' delimiter")
             if key == ITEMS and self.is_list():
                 yield
             elif key not in mapping:
@@ -125,8 +127,16 @@ class JsonCursor:
             while self._take(","):
                 yield
             if not self._take(closing):
-                raise NotJsonError
+                raise self._error(f"expecting ',' or '{closing}'")
         self._depth -= 1
+
+    def _error(self, problem: str, distance: int = 0) -> NotJsonError:
+        """Return the error for a problem that is so many characters ahead, and move there."""
+        self._offset += distance
+        end = len(self._text.rstrip(" \t\n"))
+        if self._offset >= end:
+            self._offset, problem = end, "unexpected end of input; is the file truncated?"
+        return NotJsonError(self.place(), f"invalid JSON: {problem}")
 
     def _take(self, character: str) -> bool:
         if not self._text.startswith(character, self._offset):
@@ -154,9 +164,10 @@ class JsonCursor:
             except json.JSONDecodeError as error:
                 is_cut_off = error.pos >= length - _MARGIN or error.msg.startswith("Unterminated")
                 if is_last or not is_cut_off:
-                    raise NotJsonError from None
+                    problem = error.msg.removesuffix(" at").removesuffix(" starting")
+                    raise self._error(problem[0].lower() + problem[1:], error.pos) from None
             except ValueError:
-                raise NotJsonError from None
+                raise self._error("this value has a number that is out of range") from None
             except RecursionError:
                 raise LimitError(TOO_DEEP) from None
             self._budget.check(_count_values(_without_strings(window)), length)

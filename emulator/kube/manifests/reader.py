@@ -40,6 +40,8 @@ _EXCERPT: Final = re.compile(r"(, but (found|got)|(?<=character)) ['\"].*")
 _TEMPLATE: Final = re.compile(r"(^|[:-] ) *\{\{", re.MULTILINE)
 # Lines up to an error in which a template's braces are its likely cause.
 _TEMPLATE_LINES: Final = 3
+# Unlike YAML's flow style, JSON quotes its first key.
+_JSON_START: Final = re.compile(r'[\[\s]*(\{\s*)?"')
 # Stands for a list whose items have been yielded.
 _YIELDED: Final = object()
 
@@ -49,6 +51,16 @@ class Entry(NamedTuple):
 
     value: Any
     place: Place
+
+
+class _JsonEnd(NamedTuple):
+    """Where the JSON documents of a text end, and why."""
+
+    rest: Place
+    # The entries of the rest that have been yielded: a list may turn out not to be JSON after some
+    # items.
+    yielded: int = 0
+    error: NotJsonError | None = None
 
 
 class Reader:
@@ -69,17 +81,33 @@ class Reader:
             self._budget.expect_objects(max(map(self.text.count, _OBJECT_MARKS)))
         except LimitError as error:
             raise TooLargeError(START, str(error.problem)) from None
-        rest, yielded = yield from self._json_entries()
-        for number, entry in enumerate(self._yaml_entries(rest)):
-            if number >= yielded:
-                yield entry
+        end = yield from self._json_entries()
+        try:
+            for number, entry in enumerate(self._yaml_entries(end.rest)):
+                if number >= end.yielded:
+                    yield entry
+        except TooLargeError:
+            raise
+        except ManifestError as error:
+            raise self._error_to_report(end, error) from None
 
-    def _json_entries(self) -> Generator[Entry, None, tuple[Place, int]]:
-        """Read the leading JSON documents.
+    def _error_to_report(self, end: _JsonEnd, yaml_error: ManifestError) -> ManifestError:
+        """Return the JSON error, as kubectl does, if what began as JSON is not YAML either."""
+        start = end.rest.offset
+        is_in_later_document = self.text.find("\n---", start, yaml_error.place.offset) >= 0
+        if is_in_later_document or yaml_error.problem.endswith(TEMPLATE_HINT):
+            return yaml_error
+        if end.error and _JSON_START.match(self.text, start):
+            return end.error
+        if start == 0:
+            return yaml_error
+        # After JSON documents, the author may have meant either format.
+        problem = str(yaml_error).replace("invalid YAML: ", "")
+        error = end.error or ManifestError(end.rest, "invalid JSON: expecting an object")
+        return ManifestError(error.place, f"{error.problem}; it is not YAML either ({problem})")
 
-        Returns where the YAML begins, and how many of its entries have been yielded: a list may
-        turn out not to be JSON after some items.
-        """
+    def _json_entries(self) -> Generator[Entry, None, _JsonEnd]:
+        """Read the leading JSON documents."""
         budget = self._budget
         cursor = JsonCursor(self.text, budget, self.warnings)
         for _ in cursor.documents():
@@ -90,13 +118,13 @@ class Reader:
                 for entry in self._read_document(cursor):
                     yielded += 1
                     yield entry
-            except NotJsonError:
+            except NotJsonError as error:
                 budget.objects, budget.values, budget.size = objects, values, size
                 del self.warnings.found[warnings:]
-                return cursor.rest, yielded
+                return _JsonEnd(cursor.rest, yielded, error)
             except LimitError as error:
                 raise TooLargeError(cursor.place(), str(error.problem)) from None
-        return cursor.rest, 0
+        return _JsonEnd(cursor.rest)
 
     def _yaml_entries(self, start: Place) -> Iterator[Entry]:
         self._budget.restart_object()

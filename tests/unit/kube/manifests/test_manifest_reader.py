@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 HEAD = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\n"
+# JSON escapes it as a surrogate pair, which YAML rejects.
+EMOJI = json.dumps({"a": "😀"})
 
 
 def pod(name: str, **fields: Any) -> dict[str, Any]:
@@ -128,7 +130,17 @@ def test_warnings_are_limited_and_need_a_lost_value() -> None:
         (HEAD + "v: \ud800", "line 4, column 4: YAML allows no"),
         (HEAD.replace("name: a", "name: y"), "line 1, column 1: metadata.name must be a string"),
         (HEAD + "---\ntext", "line 5, column 1: this is not a Kubernetes object"),
-        ('{"a": 1}\n{"a": [1 2}', "line 2, column 11: invalid YAML"),
+        ('{"a": 1}\n{"a": [1 2}', "line 2, column 10: invalid JSON: expecting ',' delimiter"),
+        (EMOJI + "\n" + EMOJI[:-1], "line 2, column 21: invalid JSON: unexpected end of input"),
+        (EMOJI[:-2], "line 1, column 20: invalid JSON: unexpected end of input"),
+        (EMOJI[:-1] + ",}", "line 1, column 22: invalid JSON: expecting property name"),
+        ('{"a": "\x7f" "b"}', "line 1, column 11: invalid JSON: expecting ',' or '}'"),
+        (
+            f"{EMOJI}\n---\n{EMOJI}",
+            "line 2, column 1: invalid JSON: expecting an object; it is not YAML either (line 3,",
+        ),
+        ("{a: [1}", "line 1, column 7: invalid YAML"),
+        ('{"a": b}\n---\na: [1}', "line 3, column 6: invalid YAML"),
     ],
 )
 def test_errors_have_a_place(text: str, message: str) -> None:
