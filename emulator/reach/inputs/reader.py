@@ -72,6 +72,8 @@ class _Reader:
         self._generated: Counter[tuple[str, ...]] = Counter()
         self._skipped_kinds: Counter[str] = Counter()
         self._skipped_files: list[str] = []
+        # The limits that named files exceed, although they do not look like manifests.
+        self._exceeded: list[str] = []
         self._warnings: list[str] = []
         self._errors: list[str] = []
         self._error_count = self._objects = 0
@@ -96,20 +98,24 @@ class _Reader:
 
     def read_source(self, source: Source, number: int) -> None:
         before = self._objects, self._error_count
+        exceeded_before = len(self._exceeded)
         if isinstance(source, Mapping):
             label, needs_objects = f"<object {number}>", True
-            self._read_file(files.File(label, _as_json(source, label)))
+            self._read_file(files.File(label, _as_json(source, label)), is_named=True)
         else:
             path = os.fspath(source)
             label = "standard input" if path == STDIN else path
+            is_directory = files.is_directory(path)
             # A single file may be one of many that a shell pattern has matched.
-            needs_objects = path == STDIN or files.is_directory(path)
+            needs_objects = path == STDIN or is_directory
             for file in files.read(path):
-                self._read_file(file)
+                self._read_file(file, is_named=not is_directory)
         self._entries |= self._of_source
         self._of_source = {}
         if needs_objects and before == (self._objects, self._error_count):
-            raise UsageError(f"{label}: no Kubernetes objects found in YAML or JSON")
+            reason = f"{label}: no Kubernetes objects found in YAML or JSON"
+            is_too_large = len(self._exceeded) > exceeded_before
+            raise UsageError(self._exceeded.pop() if is_too_large else reason)
 
     def finish(self) -> Inputs:
         entries = [self._entries[key] for key in sorted(self._entries)]
@@ -121,9 +127,15 @@ class _Reader:
                 kind, name = each.reading.original
                 if (kind, namespace_of(each.written), name) not in present:
                     self.report(f"{title}: this is generated from the {kind} {name}; add that one")
+        documents = [Document(e.reading.object, e.origin) for e in entries if e.reading.object]
+        for message in self._exceeded:
+            # Among usable files, this may be a data file that a shell pattern has matched.
+            if documents:
+                self._warnings.append(f"{message} (the file is skipped)")
+            else:
+                self.report(message)
         if self._errors:
             raise self.failure()
-        documents = [Document(e.reading.object, e.origin) for e in entries if e.reading.object]
         if not documents:
             raise UsageError("the input has no workload, Service or policy that Podwire can use")
         return Inputs(
@@ -134,8 +146,11 @@ class _Reader:
             tuple(map(printable, self._warnings)),
         )
 
-    def _read_file(self, file: files.File) -> None:
-        """Read a file, or skip it if it is not a manifest; then it counts toward no limit."""
+    def _read_file(self, file: files.File, *, is_named: bool) -> None:
+        """Read a file, or skip it if it is not a manifest; then it counts toward no limit.
+
+        A file that the user has named and that exceeds a limit is always reported.
+        """
         name, budget = file.name, copy.copy(self._budget)
         reader = Reader(file.text, budget)
         objects_before = self._objects
@@ -148,6 +163,8 @@ class _Reader:
             message = f"{name}:{error.place.line}: {error.problem}"
             if is_manifest and is_too_large:
                 raise _StopReadingError(message) from None
+            if is_named and is_too_large:
+                self._exceeded.append(message)
             if is_manifest:
                 self.report(message.replace(TEMPLATE_HINT, f"{TEMPLATE_HINT} | podwire reach -"))
         if not is_manifest:

@@ -282,3 +282,26 @@ def test_control_characters_are_escaped() -> None:
     assert message == "<stdin>:5: Pod default/a\\x1b[2J\\nb: \\x1b: unknown field"
     other = '---\n{apiVersion: a.example/v1, kind: "\\e", metadata: {name: a}}'
     assert read_bytes(POD + other).skipped_kinds == {"\\x1b": 1}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"a":' * 300, "nested too deeply"),
+        (f"s: &s {'x' * 20_000}\nl: [{'*s,' * 1000}]", "excessive aliasing"),
+    ],
+    ids=["depth", "aliases"],
+)
+def test_a_named_file_over_a_limit_is_reported_although_it_is_no_manifest(
+    text: str, expected: str, tmp_path: Path
+) -> None:
+    large = tmp_path / "large.yaml"
+    large.write_text(text)
+    (tmp_path / "pod.yaml").write_text(POD)
+    with pytest.raises(UsageError, match=rf"large\.yaml:\d: .*{expected}"):
+        read([large])
+    assert expected in error_of(text)
+    (warning,) = read([large, tmp_path / "pod.yaml"]).warnings
+    assert expected in warning
+    in_directory = read([tmp_path])
+    assert (in_directory.skipped_files, in_directory.warnings) == ((str(large),), ())
