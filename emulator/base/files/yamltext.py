@@ -25,6 +25,10 @@ MAX_VALUES: Final = 100_000
 _SPECIAL_SPACE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u205f\u3000]")
 
 
+class YamlTooLargeError(UsageError):
+    """A text exceeds a limit, although it may be valid YAML."""
+
+
 def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
     """Return all documents of the text, None for an empty one; JSON is YAML, too.
 
@@ -39,10 +43,12 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
             raise
         except yaml.YAMLError:
             return _load(text, loader)  # its errors are more detailed
+    except LimitError as error:
+        raise YamlTooLargeError(_describe(error, text)) from None
     except yaml.YAMLError as error:
         raise UsageError(_describe(error, text)) from None
     except RecursionError:
-        raise UsageError("nested too deeply") from None
+        raise YamlTooLargeError("nested too deeply") from None
     except (AttributeError, ValueError) as error:
         # A value tagged as a date or a number that is none.
         raise UsageError(f"invalid value for its YAML type: {error}; put it in quotes") from None

@@ -54,6 +54,7 @@ from podwire.emulator.cluster.spec.names import (
 )
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSpec
 from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
+from podwire.emulator.cluster.spec.short_errors import short_errors
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
 from podwire.emulator.net.addr import MAX_PORT, Prefix, format_ip
@@ -217,6 +218,11 @@ def read_spec(options: ClusterOptions) -> ClusterSpec:
     """Validate a cluster file with its options; raises UsageError with the field's path."""
     document = _document(options.text)
     _reject_other_tools(document)
+    return _read_document(document, options)
+
+
+@short_errors()
+def _read_document(document: Any, options: ClusterOptions) -> ClusterSpec:
     top = Fields(document, TOP)
     name = _name(top, options.name)
     listed = top.get("nodes", DEFAULT_NODE_COUNT)
@@ -365,14 +371,17 @@ def parse_cluster_file(text: str | None) -> dict[str, Any]:
     return {name: document[name] for name in Fields(document, TOP).names()} if document else {}
 
 
+@short_errors()
 def _document(text: str | None) -> Any:
     if not text:
         return {}
-    try:
-        # Without a cluster file the parser is a tenth of the command's imports.
-        from podwire.emulator.base.files.yamltext import load_yaml
+    # Without a cluster file the parser is a tenth of the command's imports.
+    from podwire.emulator.base.files.yamltext import YamlTooLargeError, load_yaml
 
+    try:
         documents = [each for each in load_yaml(text, repeated_keys=True) if each is not None]
+    except YamlTooLargeError as error:
+        raise UsageError(f"cluster file: {error}") from None
     except UsageError as error:
         raise UsageError(f"cluster file is not YAML: {error}") from None
     if len(documents) > 1:

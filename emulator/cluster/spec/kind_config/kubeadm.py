@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.files.yamltext import YamlTooLargeError, load_yaml
 from podwire.emulator.cluster.spec.fields import Fields
 from podwire.emulator.cluster.spec.node_labels import read_labels, read_taints
 
@@ -64,6 +64,8 @@ def read_patches(texts: Iterable[str], path: str) -> list[tuple[str, Object]]:
         where = f"{path}kubeadmConfigPatches[{at}]"
         try:
             documents = [each for each in load_yaml(text, repeated_keys=True) if each is not None]
+        except YamlTooLargeError as error:
+            raise UsageError(f"{where}: {error}") from None
         except UsageError as error:
             raise UsageError(f"{where}: invalid YAML: {error}") from None
         if not all(isinstance(each, dict) for each in documents):

@@ -13,6 +13,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.machines import with_node
 from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.spec.short_errors import MAX_MESSAGE_LENGTH
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.etcd.core.access import EtcdAccess
 
@@ -306,3 +307,25 @@ def test_a_node_that_joins_is_named_like_the_others(names: str, added: str) -> N
     nodes = "".join(f"\n- name: {name}" for name in names.split())
     spec = with_node(load_spec(f"nodes:{nodes}\n"), "", "")
     assert spec.nodes[-1].name == added
+
+
+def test_a_file_over_a_limit_is_not_called_invalid_yaml() -> None:
+    with pytest.raises(UsageError, match=r"^cluster file: line 1, column 207: nested too deeply"):
+        load_spec(f"nodes: {'[' * 300}{']' * 300}")
+
+
+@pytest.mark.parametrize(
+    ("template", "repeated", "message"),
+    [
+        ("era: %s", "x", r"^era: 'x{29}\.\.\.x{29}' is not one of"),
+        ("era: %s", "it's ", r"^era: .{63} is not one of"),
+        ("name: %s", "x", "is not a valid cluster name"),
+        ("? %s\n: 1", "x", r"^x+\.\.\.x+: unknown field"),
+        ("etcd: {endpoints: [[%s]]}", "1, ", "is not an endpoint"),
+        ("name: !%s a", "x", "is not YAML"),
+    ],
+)
+def test_errors_shorten_long_values(template: str, repeated: str, message: str) -> None:
+    with pytest.raises(UsageError, match=message) as caught:
+        load_spec(template % (repeated * 3000))
+    assert len(str(caught.value)) <= MAX_MESSAGE_LENGTH
