@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython import redirects, tuning
 from podwire.emulator.testing.patches.import_hook import ImportHook
-from podwire.emulator.testing.patches.table import ADDED_IN, HOST_SPECIFIC, TARGETS, split
+from podwire.emulator.testing.patches.table import (
+    ADDED_IN,
+    ADDED_IN_PYTHON,
+    HOST_SPECIFIC,
+    TARGETS,
+    split,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
@@ -169,6 +175,8 @@ def _warn_missing(target: str) -> None:
     library, reason = TARGETS[target]
     major = str(getattr(sys.modules.get(_package(target)), "__version__", "")).partition(".")[0]
     if target in HOST_SPECIFIC or (major.isdigit() and int(major) < ADDED_IN.get(target, 0)):
+        return
+    if sys.version_info < ADDED_IN_PYTHON.get(target, ()):
         return
     warnings.warn(
         f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "

@@ -95,6 +95,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "time: clock_gettime clock_gettime_ns gmtime localtime ctime asctime strftime": _CLOCKS,
         "_datetime.datetime: now utcnow": _CLOCKS,
         "uuid: _generate_time_safe _last_timestamp": _CLOCKS,
+        "uuid: _last_timestamp_v6 _last_timestamp_v7 _last_counter_v7": _CLOCKS,
         "os: urandom": _ENTROPY,
         "random.Random: seed": _ENTROPY,
         "ssl.SSLContext: wrap_bio": _CERTIFICATES,
@@ -150,6 +151,12 @@ ADDED_IN: Final = {
     "aiodns.DNSResolver: query_dns": 4,
     "kubernetes.client.Configuration: get_default": 37,
     "kubernetes_asyncio.client.Configuration: get_default": 37,
+}
+# The first version of Python that has a target.
+ADDED_IN_PYTHON: Final = {
+    "uuid: _last_timestamp_v6": (3, 14),
+    "uuid: _last_timestamp_v7": (3, 14),
+    "uuid: _last_counter_v7": (3, 14),
 }
 # Linux has the first, and macOS the second.
 HOST_SPECIFIC: Final = ("select.epoll: poll", "select.kqueue: control")

@@ -106,6 +106,8 @@ PATCHES: Final = PatchSet(
         "time: sleep": _sleep,
         # Without the system's generator, ``uuid1`` reads ``time``, and never goes back in it.
         "uuid: _generate_time_safe _last_timestamp": None,
+        # Nor do ``uuid6`` and ``uuid7``.  Without a last timestamp, ``uuid7`` draws a new counter.
+        "uuid: _last_timestamp_v6 _last_timestamp_v7 _last_counter_v7": None,
         # The C module, because a test may have put a substitute into ``datetime``.
         "_datetime.datetime: now utcnow": _now,
     },

@@ -84,6 +84,26 @@ def test_randomness_follows_the_seed_except_for_real_keys() -> None:
     assert all(a != b for a, b in zip(first, other, strict=True))
 
 
+def test_time_based_uuids_repeat_with_the_seed_and_keep_their_state_outside() -> None:
+    # Python 3.14 adds the last two.
+    names = [name for name in ("uuid1", "uuid6", "uuid7") if hasattr(uuid, name)]
+
+    def draw() -> list[uuid.UUID]:
+        return [getattr(uuid, name)() for name in names * 2]
+
+    def state() -> dict[str, object]:
+        return {name: value for name, value in vars(uuid).items() if name.startswith("_last_")}
+
+    async def main() -> list[uuid.UUID]:
+        return draw()
+
+    first = virtual(main, 3)
+    draw()
+    outside = state()
+    assert virtual(main, 3) == first
+    assert state() == outside
+
+
 def test_an_unrelated_thread_keeps_the_real_clock() -> None:
     asked, answers = threading.Event(), queue.Queue[float]()
     thread = threading.Thread(target=lambda: asked.wait(30) and answers.put(time.time()))
