@@ -191,7 +191,7 @@ LIMITED = f"""
 import ctypes, encodings.idna, importlib, locale, os, resource, shlex, sys, zoneinfo
 for module in (
     "cli.up", "cluster.launch", "cluster.components.nodes", "cluster.authority",
-    "cluster.controlplane",
+    "cluster.controlplane", "host.linux.calls",
 ):
     importlib.import_module("podwire.emulator." + module)
 import podwire.etcd.server.daemon
