@@ -48,7 +48,7 @@ class KubeConfig:
         """
         # The control plane of a whole cluster has no kubeconfig to read, and YAML's parser is a
         # twenty-fifth of its imports.
-        from podwire.emulator.base.files.yamltext import load_yaml
+        from podwire.emulator.base.files.yamltext import YamlTooLargeError, load_yaml
 
         file = Path(path)
         try:
@@ -57,6 +57,8 @@ class KubeConfig:
             raise UsageError(f"kubeconfig {error}") from None
         try:
             documents = load_yaml(text, repeated_keys=True)
+        except YamlTooLargeError as error:
+            raise UsageError(f"kubeconfig {file}: {error}") from None
         except UsageError as error:
             raise UsageError(f"kubeconfig {file} is not YAML: {error}") from None
         document = documents[0] if documents else None
