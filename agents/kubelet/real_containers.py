@@ -33,6 +33,7 @@ from podwire.agents.kubelet.core.sysctls import sysctls_of
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_directories import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.image_roots import Bind
@@ -325,7 +326,7 @@ class RealContainer(Container):
             streams.copy(self.stdin, self.stdout, self.stderr), name="container.streams"
         )
         try:
-            code = await asyncio.shield(program.ended)
+            code = await shielded(program.ended)
             await self._end_the_rest()
             await copying
             return code
@@ -461,7 +462,7 @@ class RealContainer(Container):
             window.follow(streams.resize)
         copying = asyncio.create_task(streams.copy(stdin, stdout, stderr), name="exec.streams")
         try:
-            code = await asyncio.shield(program.ended)
+            code = await shielded(program.ended)
             await asyncio.wait({copying}, timeout=LAST_OUTPUT_S)
             return code
         finally:

@@ -22,6 +22,7 @@ from podwire.agents.node.units.processes import list_process
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.agents.pod_network.installations import BUILT_IN, of_image
 from podwire.emulator.base.notices import ETCD
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.client.announcements import uses_bgp
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD, CRASH, KUBE_PROXY, KUBELET, SPEAKER
@@ -138,7 +139,7 @@ class Services:
             self._use_network(pods)
             daemons = asyncio.create_task(self._run_daemons(pods, run_network), name="daemons")
             try:
-                await asyncio.shield(daemons)
+                await shielded(daemons)
             except asyncio.CancelledError:
                 # A simulated power failure cancels the daemons too.
                 if not daemons.cancelling():

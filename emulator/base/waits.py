@@ -1,4 +1,4 @@
-"""Waits for an event or a file descriptor on the running event loop."""
+"""Waits for an event, a future or a file descriptor on the running event loop."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Coroutine
-    from typing import Any
+    from collections.abc import Awaitable, Coroutine
+    from typing import Any, TypeVar
+
+    T = TypeVar("T")
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
@@ -19,6 +21,33 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
     except TimeoutError:
         return False
     return True
+
+
+def shielded(work: Awaitable[T]) -> asyncio.Future[T]:
+    """Return a future for the result of ``work``, which continues if that future is cancelled.
+
+    Since Python 3.14, ``asyncio.shield`` logs a later exception even if another waiter handles it.
+    """
+    shared = asyncio.ensure_future(work)
+    if shared.done():
+        return shared
+    own: asyncio.Future[T] = shared.get_loop().create_future()
+
+    def pass_on(_: object) -> None:
+        if shared.cancelled():
+            own.cancel()
+            return
+        error = shared.exception()
+        if own.cancelled():
+            return
+        if error is None:
+            own.set_result(shared.result())
+        else:
+            own.set_exception(error)
+
+    shared.add_done_callback(pass_on)
+    own.add_done_callback(lambda _: shared.remove_done_callback(pass_on))
+    return own
 
 
 async def run_until_set(

@@ -6,6 +6,7 @@ import asyncio
 import string
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
 from podwire.emulator.learn.lesson import FRESH_NAMESPACE, FreshPod, PodName
@@ -42,7 +43,7 @@ class Probes:
             pod = (name if fresh.namespace == FRESH_NAMESPACE else fresh.namespace, name)
             if pod not in self._creations:
                 self._creations[pod] = asyncio.create_task(self._create(fresh, *pod), name="pod")
-            await asyncio.shield(self._creations[pod])  # or it could take effect after the removal
+            await shielded(self._creations[pod])  # or it could take effect after the removal
         while not is_true(found := await self._api.get(PODS, *pod), "Ready"):  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         return *pod, found["status"]["podIP"]

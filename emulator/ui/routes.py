@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.source import view_of
@@ -40,7 +41,7 @@ class MapRoutes:
         self.jobs.add(job)
         job.add_done_callback(self.jobs.discard)
         job.add_done_callback(lambda _: self._source.live.refresh())
-        return await asyncio.shield(job)
+        return await shielded(job)
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
         """Return the frames that a URL's query selects, with the path of its probe."""

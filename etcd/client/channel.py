@@ -16,6 +16,7 @@ from google.protobuf.message import Message
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import reason_of
+from podwire.emulator.base.waits import shielded
 from podwire.etcd.client.access import TokenHolder, client_tls, is_stale
 from podwire.etcd.client.transport import (
     ONE_ENDPOINT,
@@ -134,7 +135,7 @@ class Channel:
         if self._dialing is None or self._dialing.done():
             self._dialing = asyncio.create_task(self._dial(), name="etcd.client.dial")
             self._dialing.add_done_callback(_consume_exception)
-        return await asyncio.shield(self._dialing)
+        return await shielded(self._dialing)
 
     async def _dial(self) -> ClientConnection:
         """Try each endpoint once, beginning with the one after the last that failed."""

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.open_files import soft_limit
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.net.addr import join_host_port
 from podwire.etcd.core.http2.frames import PREFACE
 from podwire.etcd.server.grpc_server import GrpcServerConnection
@@ -188,7 +189,7 @@ class EtcdServer:
     async def failed(self) -> None:
         """Wait until the member fails; raise its exception."""
         assert self._member_task is not None
-        await asyncio.shield(self._member_task)
+        await shielded(self._member_task)
 
     async def close(self) -> None:
         """Stop listening, make pending writes durable, end all calls, close the files."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Protocol
 from podwire.emulator.base.cpython.memory import trim
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.single_error import single_error
-from podwire.emulator.base.waits import wait_for_event
+from podwire.emulator.base.waits import shielded, wait_for_event
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import NO_SPACE, SERVER_STOPPED, EtcdError
 from podwire.etcd.core.identity import derive_ids
@@ -333,7 +333,7 @@ class Member:
                     group.create_task(self._compact(), name="etcd.compaction")
                 if self.config.clears_space_alarm:
                     group.create_task(keep_clearing_space_alarm(self), name="etcd.space")
-                await asyncio.shield(self.failure)
+                await shielded(self.failure)
 
     async def _expire_leases(self) -> None:
         while True:

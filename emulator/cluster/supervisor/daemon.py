@@ -23,6 +23,7 @@ from podwire.agents.node.core.fault_state import FaultState
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.state.retention import End
 from podwire.emulator.cluster.supervisor.component_state import RESTART, ComponentState
@@ -483,7 +484,7 @@ class Supervisor:
             self.topology.update()
         else:
             # The caller stops waiting for a machine that is cut off.
-            await asyncio.shield(self._restart_healed(state))
+            await shielded(self._restart_healed(state))
         while not (state.ready or state.fault or self._stopping.is_set()):
             if self._lacks_server(needed):
                 return

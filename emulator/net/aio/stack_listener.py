@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.base.usage import current_usage
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.net.aio.stack_transport import Pumps, StackTransport, address_of
 
 if TYPE_CHECKING:
@@ -122,4 +123,4 @@ class StackServer(asyncio.AbstractServer):
 
     async def wait_closed(self) -> None:
         """Wait until the server and every connection it accepted are closed."""
-        await asyncio.shield(self._closed)
+        await shielded(self._closed)

@@ -7,6 +7,7 @@ import contextvars
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ class SimServer(asyncio.AbstractServer):
     async def serve_forever(self) -> None:
         """Return when closed; close when cancelled."""
         try:
-            await asyncio.shield(self._closed)
+            await shielded(self._closed)
         finally:
             self.close()
 
@@ -122,7 +123,7 @@ class SimServer(asyncio.AbstractServer):
 
     async def wait_closed(self) -> None:
         """Return once the socket no longer listens."""
-        await asyncio.shield(self._closed)
+        await shielded(self._closed)
 
     def get_loop(self) -> asyncio.AbstractEventLoop:
         return self._fabric.loop

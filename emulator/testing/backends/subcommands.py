@@ -10,6 +10,7 @@ from typing import Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.installation import IMPORT_ROOT
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.testing.backends.warm import Running, WarmProcess
 
 # Exit code of podwire for a mistake of the caller.
@@ -40,9 +41,7 @@ def complete(running: Running) -> str:
 async def complete_later(running: Running) -> str:
     """Do the same without blocking the event loop."""
     try:
-        ended = await asyncio.shield(
-            waiting := asyncio.ensure_future(asyncio.to_thread(running.wait))
-        )
+        ended = await shielded(waiting := asyncio.ensure_future(asyncio.to_thread(running.wait)))
     except asyncio.CancelledError:
         running.terminate()
         await waiting

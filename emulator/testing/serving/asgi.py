@@ -11,6 +11,7 @@ from urllib.parse import unquote
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.testing.instances.instance import is_dead, is_terminating
 from podwire.emulator.testing.serving.programs import SHUTDOWN_S
 
@@ -53,7 +54,7 @@ def asgi_application(app: AsgiApp) -> web.Application:
         if request.headers.get("Upgrade", "").lower() == "websocket":
             call = start(_websocket(with_state, request, sockets))
             call.add_done_callback(lambda _: sockets.pop(request.protocol, None))
-            socket: web.StreamResponse = await asyncio.shield(call)
+            socket: web.StreamResponse = await shielded(call)
             return socket
         exchange = _Exchange(request)
         start(exchange.run(with_state))

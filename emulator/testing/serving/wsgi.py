@@ -19,6 +19,7 @@ from urllib.parse import unquote
 from aiohttp import web
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.testing.instances.instance import is_dead
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ async def _respond(call: _Call, request: web.Request) -> web.StreamResponse:
     finally:
         try:
             if not is_dead():
-                await asyncio.shield(loop.run_in_executor(thread, context.run, call.close))
+                await shielded(loop.run_in_executor(thread, context.run, call.close))
         finally:
             thread.shutdown(wait=False)
 

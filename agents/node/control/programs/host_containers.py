@@ -23,6 +23,7 @@ import msgpack
 
 from podwire.agents.kubelet.container import EXIT_KILLED, Container
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.program import SERVICE_ACCOUNT
@@ -163,7 +164,7 @@ class HostContainer(Container):
         self.processes.handle_first = self._signal
         self.beside(self._stop_on_request(), "container.stop")
         try:
-            return await asyncio.shield(self._exit)
+            return await shielded(self._exit)
         except asyncio.CancelledError:
             self._kill()
             if self._is_killed:

@@ -14,6 +14,7 @@ import struct
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import WireError
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.cluster.multihost.link import frames
 from podwire.emulator.cluster.multihost.link.frames import Kind
 from podwire.emulator.cluster.multihost.link.streams import Pair, Stream, splice
@@ -90,7 +91,7 @@ class Link:
 
     async def wait_closed(self) -> str:
         """Return the reason."""
-        return await asyncio.shield(self._closed)
+        return await shielded(self._closed)
 
     def close(self, reason: str = "") -> None:
         """Reset all streams and tell the peer the reason.  Notes are still sent."""

@@ -17,6 +17,7 @@ from yarl import URL
 from podwire.agents.apiserver.protocol.dates import dated
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import API_SERVER, reason_of
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.components.hub_addresses import api_address, api_socket
 from podwire.emulator.cluster.multihost.hub.api.listeners import Listeners
@@ -124,7 +125,7 @@ class ApiHub:
             raise UsageError(f"hub: cannot listen on {host}:{port}: {reason_of(error)}") from None
 
     async def _upstream(self) -> Upstream:
-        upstream = await asyncio.shield(self._attempt)
+        upstream = await shielded(self._attempt)
         if upstream is None:
             raise ConnectionRefusedError("the API server is unreachable")
         return upstream

@@ -10,6 +10,7 @@ from yarl import URL
 
 from podwire.agents.apiserver.config import HUB_PATH
 from podwire.emulator.base.http_head import END_OF_HEAD, split_message
+from podwire.emulator.base.waits import shielded
 from podwire.emulator.cluster.multihost.hub.api.replica import Replica
 from podwire.emulator.kube.client.hub_frames import (
     MAX_CALLS,
@@ -150,7 +151,7 @@ class Upstream:
         reply = self._call(call, *arguments)
         # The slot stays taken if the client gives up, so a hanging server gets no more requests.
         reply.add_done_callback(self._release)
-        return await asyncio.shield(reply)
+        return await shielded(reply)
 
     def _release(self, reply: asyncio.Future[Any]) -> None:
         self._slots.release()
