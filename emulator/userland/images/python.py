@@ -34,6 +34,8 @@ IDLE_S: Final = 300.0
 # http.server's limits of a line, and the number of header lines.
 MAX_LINE_BYTES: Final = 65536
 MAX_HEADERS: Final = 100
+# Directory listings have this style since Python 3.14.
+_STYLE: Final = '<style type="text/css">\n:root {\ncolor-scheme: light dark;\n}\n</style>\n'
 _TYPES: Final = mimetypes.MimeTypes()
 # How the log shows control characters.
 _ESCAPES: Final = {code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0))} | {
@@ -84,6 +86,8 @@ class _Handler(SimpleHTTPRequestHandler):
         self._root = options.directory
         self.protocol_version = options.protocol
         self.sys_version = f"Python/{version}"
+        major_minor = [whole_number(part) or 0 for part in version.split(".")[:2]]
+        self._style = _STYLE if major_minor >= [3, 14] else ""
         self.client_address = (client, 0)
         self.close_connection = True
         self.body = ""
@@ -165,7 +169,7 @@ class _Handler(SimpleHTTPRequestHandler):
             links.append(f'<li><a href="{quote(shown)}">{html.escape(shown, quote=False)}</a></li>')
         page = "\n".join(
             (
-                f'<!DOCTYPE HTML>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
+                f'<!DOCTYPE HTML>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n{self._style}'
                 f"<title>{title}</title>\n</head>\n<body>\n<h1>{title}</h1>\n<hr>\n<ul>",
                 *links,
                 "</ul>\n<hr>\n</body>\n</html>\n",

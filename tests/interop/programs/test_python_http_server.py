@@ -110,7 +110,8 @@ def test_responses_and_log_lines_match_the_real_server(tmp_path: Path) -> None:
 
     async def story(pods: ImagePods) -> None:
         pods.mounted = {f"/site/{name}": (data, MTIME) for name, data in FILES.items()}
-        pod = pods.run("python:3.11.7", "python3", "-m", "http.server", "--directory", "/site")
+        image = "python:{}.{}.{}".format(*sys.version_info)
+        pod = pods.run(image, "python3", "-m", "http.server", "--directory", "/site")
         await asyncio.sleep(0.01)
         for request in REQUESTS:
             reader, writer = await pods.client.open_connection(pod.ip, 8000)
