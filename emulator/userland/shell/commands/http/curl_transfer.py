@@ -315,7 +315,7 @@ def _interrupted_handshake(error: OSError, url: Url) -> CurlError:
     # asyncio aborts a handshake that takes too long, and reports EOF as a reset without errno.
     if isinstance(error, (ConnectionAbortedError, TimeoutError)):
         return CurlError(28, "SSL connection timeout")
-    if error.errno:
+    if linux.errno_of(error):
         return CurlError(35, f"Recv failure: {os_error_text(error)}")
     peer = f"{url.host}:{url.port}"
     return CurlError(35, f"OpenSSL SSL_connect: SSL_ERROR_SYSCALL in connection to {peer} ")
