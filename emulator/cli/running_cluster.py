@@ -14,6 +14,7 @@ from podwire.emulator.cluster.client import status
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.host.sockets.control import DisconnectedError
 
 if TYPE_CHECKING:
     import argparse
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
 
 T = TypeVar("T")
+# How often the status is read after a connection has ended: on a busy host, it shows a loss late.
+DISCONNECTED_ATTEMPTS = 8
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
 
 
@@ -63,15 +66,18 @@ def with_lost_machines(error: PodwireError, cluster: str) -> str:
     has_failed = not isinstance(error, UsageError) or text.startswith("nothing is listening")
     if not has_failed or _NAMES_LOST.search(text):
         return text
-    return "; ".join([text, *lost_machines(cluster)])
+    attempts = DISCONNECTED_ATTEMPTS if isinstance(error, DisconnectedError) else 1
+    return "; ".join([text, *lost_machines(cluster, attempts)])
 
 
-def lost_machines(cluster: str) -> list[str]:
+def lost_machines(cluster: str, attempts: int = 1) -> list[str]:
     """After a failure, return a text for each lost machine; call it outside an event loop."""
     with contextlib.suppress(PodwireError, OSError):
         if (cluster_directory(cluster) / ROSTER).exists():
-            time.sleep(status.LOSS_REPORT_S)
-            return status.lost_machines(run_async(status.fetch_status(cluster)))
+            for _ in range(attempts):
+                time.sleep(status.LOSS_REPORT_S)
+                if lost := status.lost_machines(run_async(status.fetch_status(cluster))):
+                    return lost
     return []
 
 

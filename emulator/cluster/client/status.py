@@ -29,7 +29,6 @@ from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.control.supervisor_messages import machines_of as machines_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
-from podwire.emulator.host.sockets.control import DisconnectedError
 from podwire.emulator.host.watched_process import is_suspended
 
 if TYPE_CHECKING:
@@ -40,9 +39,6 @@ if TYPE_CHECKING:
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
 RESPONSE_TIMEOUT_S: Final = 3.0
-# A gateway closes the streams to a lost machine shortly before the status shows the loss.
-LOSS_REPORTED_WITHIN_S = 2.0
-LOSS_POLL_S = 0.1
 # After this time without an answer a node's process counts as stuck, also on a busy host.
 HANGING_AFTER_S: Final = 10.0
 # Calls to a machine that is lost fail up to this long before the status shows the loss.
@@ -195,16 +191,6 @@ async def check_node(
         ) from None
 
 
-async def _check_machine_of(cluster: str, node: str) -> None:
-    """Raise PodwireError if a remote node has disconnected because its machine is lost."""
-    deadline = asyncio.get_running_loop().time() + LOSS_REPORTED_WITHIN_S
-    while asyncio.get_running_loop().time() < deadline:
-        for entry in machines_of(await fetch_status(cluster)):
-            if entry["name"] == node and (lost := entry.get("lost")):
-                raise PodwireError(f"{node} is unreachable: {lost}") from None
-        await asyncio.sleep(LOSS_POLL_S)
-
-
 async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     """The control socket of a node that answers.
 
@@ -215,12 +201,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     nodes = machines_of(status)
     for entry in nodes:
         if entry["name"] == node:
-            try:
-                await check_node(entry, is_supervised=status["supervisor"] is not None)
-            except (DisconnectedError, ConnectionError):
-                if "remote_pid" in entry:
-                    await _check_machine_of(cluster, node)
-                raise
+            await check_node(entry, is_supervised=status["supervisor"] is not None)
             # The supervisor tells the laptop about nodes that were added since its last command.
             if node != LAPTOP or entry not in status["clients"] or status["supervisor"] is None:
                 return str(entry["control"])
