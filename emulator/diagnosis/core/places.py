@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Place:
+class NetworkNamespace:
     """A network namespace; ``pod`` is None for a machine's own and for one without a pod."""
 
     node: str
@@ -75,27 +75,27 @@ class Place:
         return found if self.pod is None else replace(found, subject=subject("Pod", self.pod))
 
 
-def _place(evidence: Evidence, node: str, state: NamespaceState) -> Place:
+def _place(evidence: Evidence, node: str, state: NamespaceState) -> NetworkNamespace:
     addresses = state.get("assigned") or (e for d in state["devices"] for e in d["addresses"])
     pods = (evidence.pods_by_address.get(each.partition("/")[0]) for each in addresses)
     pod = None if state["name"] == ROOT else next(filter(None, pods), None)
-    return Place(node, state, pod, evidence.version)
+    return NetworkNamespace(node, state, pod, evidence.version)
 
 
-def places(evidence: Evidence) -> Iterator[Place]:
+def places(evidence: Evidence) -> Iterator[NetworkNamespace]:
     """Yield the machines that responded, and their pods."""
     for name, node in evidence.nodes.items():
         found = (_place(evidence, name, each) for each in node["namespaces"])
         yield from (each for each in found if each.is_machine or each.pod is not None)
 
 
-def place_at(evidence: Evidence, node: str, netns: str = ROOT) -> Place | None:
+def place_at(evidence: Evidence, node: str, netns: str = ROOT) -> NetworkNamespace | None:
     """Return a namespace of a machine; None if it is gone or the machine is silent."""
     states = evidence.nodes[node]["namespaces"] if node in evidence.nodes else ()
     return next((_place(evidence, node, each) for each in states if each["name"] == netns), None)
 
 
-def place_with(evidence: Evidence, address: str) -> Place | None:
+def place_with(evidence: Evidence, address: str) -> NetworkNamespace | None:
     """Return the namespace that has an address, or None."""
     owner = evidence.owners.get(address)
     return owner and _place(evidence, owner.node, owner.namespace)

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.places import Place
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_state import Anomaly, Device, Mismatch
 
 _CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
@@ -51,7 +51,7 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
     return [*{each.cause: each for each in found if each}.values()]
 
 
-def _of_place(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
+def _of_place(place: NetworkNamespace, evidence: Evidence) -> Iterator[Finding | None]:
     state = place.state
     yield from (qdisc(place, each) for each in state["devices"] if each["qdisc_impairs"])
     if 0 < state["conntrack_max"] <= state["conntrack_count"]:
@@ -79,14 +79,14 @@ def _of_place(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
                 return  # its repair restores the rest
 
 
-def _hides(place: Place, route: Mismatch, evidence: Evidence) -> bool:
+def _hides(place: NetworkNamespace, route: Mismatch, evidence: Evidence) -> bool:
     """Whether a route looks for another machine's address among the local pods."""
     owner = evidence.owners.get(route["subject"].removesuffix("/32"))
     device = place.device(route.get("device", ""))
     return bool(owner and owner.node != place.node and device and device["kind"] == "bridge")
 
 
-def qdisc(place: Place, device: Device) -> Finding | None:
+def qdisc(place: NetworkNamespace, device: Device) -> Finding | None:
     """Describe the qdisc that impairs a device, or return None."""
     if not device["qdisc_effect"]:
         return None
@@ -96,7 +96,7 @@ def qdisc(place: Place, device: Device) -> Finding | None:
     return place.finding(FindingKind.QDISC, Depth.LINK, cause, remedy)
 
 
-def filtered_discovery(place: Place) -> Finding | None:
+def filtered_discovery(place: NetworkNamespace) -> Finding | None:
     """Describe a firewall that drops neighbor discovery, or return None."""
     found = next((each for each in place.state["filtered"] if each["kind"] == "ndp"), None)
     if found is None:
@@ -111,7 +111,7 @@ def filtered_discovery(place: Place) -> Finding | None:
     return place.finding(FindingKind.NDP_FILTERED, Depth.FIREWALL, cause, remedy, so=so)
 
 
-def conntrack_full(place: Place) -> Finding:
+def conntrack_full(place: NetworkNamespace) -> Finding:
     """Describe a conntrack table that has reached its limit."""
     limit = place.state["conntrack_max"]
     cause = f"The conntrack table of {place} is full (nf_conntrack_max is {limit})"
@@ -168,7 +168,7 @@ def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
                 yield address, Finding(FindingKind.POD_FAULT, Depth.LINK, cause, remedy, subject)
 
 
-def _anomaly(place: Place, anomaly: Anomaly, evidence: Evidence) -> Finding:
+def _anomaly(place: NetworkNamespace, anomaly: Anomaly, evidence: Evidence) -> Finding:
     """Return the cause of an anomaly."""
     kind, culprit, counter = anomaly["kind"], anomaly["culprit"], anomaly["counter"]
     target = join_host_port(anomaly["destination"], anomaly["port"])
@@ -206,7 +206,7 @@ def _anomaly(place: Place, anomaly: Anomaly, evidence: Evidence) -> Finding:
     return place.finding(FindingKind.of(kind), Depth.KERNEL, cause, remedy, so=so)
 
 
-def bad_checksum(sender: Place, device: str) -> Finding:
+def bad_checksum(sender: NetworkNamespace, device: str) -> Finding:
     """Describe a VXLAN device whose packets have a wrong checksum."""
     cause = (
         f"{sender} sends VXLAN packets with a bad UDP checksum, which other nodes drop: "
@@ -217,7 +217,7 @@ def bad_checksum(sender: Place, device: str) -> Finding:
     return sender.finding(FindingKind.BAD_CHECKSUM, Depth.KERNEL, cause, remedy)
 
 
-def recorded(place: Place, kind: str, evidence: Evidence) -> Finding | None:
+def recorded(place: NetworkNamespace, kind: str, evidence: Evidence) -> Finding | None:
     """Describe a place's anomaly of one kind, if it has one."""
     found = (each for each in place.state["anomalies"] if each["kind"] == kind)
     return next((_anomaly(place, each, evidence) for each in found), None)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.datapath.loss import Loss
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.places import Place
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.net.steps import MatchedRule
 
@@ -34,7 +34,7 @@ _EFFECTS: Final = {
 }
 
 
-def unblocking(place: Place, drop: Step, evidence: Evidence) -> tuple[str, str]:
+def unblocking(place: NetworkNamespace, drop: Step, evidence: Evidence) -> tuple[str, str]:
     """Return the advice for a foreign rule's drop, and its commands for all machines alike."""
     rule = drop["rule"]
     assert rule is not None
@@ -79,7 +79,7 @@ def _arguments(rule: MatchedRule, operation: str, policy: str) -> list[str]:
     return [*table, operation, rule["chain"], *saved_arguments(rule["text"])]
 
 
-def _removal(place: Place, rule: MatchedRule) -> str:
+def _removal(place: NetworkNamespace, rule: MatchedRule) -> str:
     return str(place.command(("iptables", *_arguments(rule, "-D", "ACCEPT"))))
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.places import Place
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_messages import Step
 
 _OF_ROUTES: Final = ("no_route", "blackhole", "unreachable", "prohibited")
@@ -51,9 +51,9 @@ class Loss:
     ``reason`` is that of the drop, "not-sent", or "" if the packet was not seen again.
     """
 
-    def __init__(self, exchange: Exchange, place: Place, evidence: Evidence) -> None:
+    def __init__(self, exchange: Exchange, place: NetworkNamespace, evidence: Evidence) -> None:
         self.exchange = exchange
-        self.place: Place = place
+        self.place: NetworkNamespace = place
         self.evidence = evidence
         self.journey = journey_of(exchange)
         self.end = end = self.journey.end
@@ -74,7 +74,7 @@ class Loss:
             self.reason = "neigh_failed"
 
     @cached_property
-    def places(self) -> list[Place]:
+    def places(self) -> list[NetworkNamespace]:
         """The namespaces that the packet has passed, the last first, and those that await it."""
         evidence, passed = self.evidence, dict.fromkeys(map(place_of, reversed(self.steps)))
         found = [self.place, *(place_at(evidence, *each) for each in passed)]
@@ -103,17 +103,17 @@ class Loss:
         found = {ip for each in headers for ip in (each["src"], each["dst"])}
         return {*found, self.address, self.next_hop} - {""}
 
-    def steps_at(self, place: Place) -> list[Step]:
+    def steps_at(self, place: NetworkNamespace) -> list[Step]:
         """Return the steps in a namespace."""
         return [s for s in self.steps if place_of(s) == (place.node, place.state["name"])]
 
-    def lookups_at(self, place: Place) -> Iterator[tuple[Step, str]]:
+    def lookups_at(self, place: NetworkNamespace) -> Iterator[tuple[Step, str]]:
         """Yield the routing decisions in a namespace, each with its address."""
         for step in self.steps_at(place):
             if step["event"] in ("route", "ip-rule") or step["reason"] in _OF_ROUTES:
                 yield step, (step["outer"] or step["header"])["dst"]
 
-    def devices_at(self, place: Place) -> set[str]:
+    def devices_at(self, place: NetworkNamespace) -> set[str]:
         """Return the devices of a namespace that the packet has passed, or would pass."""
         devices = place.state["devices"]
         if not place.is_machine:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.places import Place
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_state import Mismatch
 
 
@@ -93,7 +93,7 @@ def _cause(loss: Loss, evidence: Evidence) -> Finding | None:
     return found
 
 
-def _sysctl(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _sysctl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     name, device = deviation["subject"], deviation.get("device", "")
     if name.endswith("disable_ipv6"):
         return _without_ipv6(loss, place, deviation)
@@ -112,7 +112,7 @@ def _sysctl(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     return _Guilt(is_later and any(part in name for part in _TRACKING))
 
 
-def _device(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _device(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     """Judge a device that cannot carry packets, or has lost its address."""
     is_used = deviation.get("device") in loss.devices_at(place)
     if deviation["pod"]:
@@ -123,26 +123,26 @@ def _device(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     return _Guilt(not is_router(loss.evidence, place.node))
 
 
-def _link_layer(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _link_layer(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     """Judge a setting that affects only the frames that a device receives."""
     is_hairpin = deviation["aspect"] == "hairpin"
     reasons = ("fdb_miss",) if is_hairpin else ("not_for_us", "neigh_failed", "")
     return _Guilt(loss.reason in reasons and deviation.get("device") in loss.devices_at(place))
 
 
-def _without_ipv6(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _without_ipv6(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     """Judge a sysctl or an MTU, which has a ``reason`` if it has disabled IPv6 on a device."""
     is_disabled = place.version == 6 and deviation["reason"]
     return _Guilt.CERTAIN if is_disabled and _device(loss, place, deviation) else _Guilt.NONE
 
 
-def _tunnel_entry(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _tunnel_entry(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     keys = {key for step in loss.steps_at(place) for key in (step["next_hop"], step["mac"])}
     keys |= {step["route"]["via"] for step in loss.steps_at(place) if step["route"]}
     return _Guilt.LIKELY if deviation["subject"] in keys else _Guilt.NONE
 
 
-def _routing(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _routing(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     """Judge a route, routing rule or address, whose ``subject`` is the prefix that it covers."""
     prefix, kind = deviation["subject"], deviation["kind"]
     machine = loss.evidence.topology.by_name.get(place.node)
@@ -171,12 +171,12 @@ def _routing(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
     return _Guilt(is_checked and any(is_within(each, prefix) for each in loss.addresses))
 
 
-def _rules(loss: Loss, place: Place, deviation: Mismatch) -> _Guilt:
+def _rules(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
     is_consulted = deviation["kind"] == "rules" or (place == loss.place and loss.rule is not None)
     return _Guilt(loss.depends_on_rules and is_consulted and bool(loss.steps_at(place)))
 
 
-_JUDGES: Final[Mapping[str, Callable[[Loss, Place, Mismatch], _Guilt]]] = {
+_JUDGES: Final[Mapping[str, Callable[[Loss, NetworkNamespace, Mismatch], _Guilt]]] = {
     "sysctl": _sysctl,
     "mtu": _without_ipv6,
     **dict.fromkeys(("missing", "down", "master", "address", "tunnel"), _device),

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.places import Place
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_state import Mismatch
 
 # By ``key_of``: the texts for something missing, and for something wrong.
@@ -80,7 +80,7 @@ _CONSEQUENCES: Final = {
 }
 
 
-def deviations_at(place: Place, evidence: Evidence) -> list[Mismatch]:
+def deviations_at(place: NetworkNamespace, evidence: Evidence) -> list[Mismatch]:
     """Return how a namespace differs from what is wanted there."""
     of_daemons = evidence.nodes[place.node]["mismatches"] if place.is_machine else []
     return [*of_daemons, *place.state.get("deviations", ())]
@@ -122,7 +122,9 @@ def _remedy(commands: str, node: str, pod: Object | None, evidence: Evidence) ->
     return f"Recreate the pod: {manifest} | kubectl replace --force -f -"
 
 
-def describe(place: Place, deviation: Mismatch, evidence: Evidence, so: str = "") -> Finding:
+def describe(
+    place: NetworkNamespace, deviation: Mismatch, evidence: Evidence, so: str = ""
+) -> Finding:
     """Return the finding for a deviation; its command also covers other machines that have it."""
     topic = _topic(deviation)
     kind = _KINDS.get(deviation["subject"].rpartition(".")[2] if topic == "sysctl" else topic)
@@ -173,7 +175,9 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
         yield from (_obstacle(evidence, name, each) for each in groups.values())
 
 
-def obstacle_for(place: Place, deviation: Mismatch, found: Sequence[Obstacle]) -> Obstacle | None:
+def obstacle_for(
+    place: NetworkNamespace, deviation: Mismatch, found: Sequence[Obstacle]
+) -> Obstacle | None:
     """Return the obstacle that already reports or explains a deviation, or None."""
 
     def is_same(other: Mismatch) -> bool:
