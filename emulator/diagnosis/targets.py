@@ -37,7 +37,7 @@ from podwire.emulator.kube.client.resource import (
 )
 from podwire.emulator.kube.gateway.kinds import GATEWAYS, ROUTES
 from podwire.emulator.kube.gateway.matching import Request
-from podwire.emulator.kube.gateway.references import INPUTS, World
+from podwire.emulator.kube.gateway.references import INPUTS, GatewaySnapshot
 from podwire.emulator.kube.gateway.tracing import Plan, plan_object, plan_url
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
@@ -280,14 +280,14 @@ class Targets:
         )
         return Target((*urls, wanted)[0], addresses, "", urls, note=plan.note, reason=plan.reason)
 
-    async def world(self) -> World:
+    async def world(self) -> GatewaySnapshot:
         """Read the objects that decide how Gateways route; only two lists if there are none."""
         found: dict[Resource, Sequence[Object]] = {}
         for kind in dict.fromkeys((GATEWAYS, ROUTES, *INPUTS)):
             if len(found) < 2 or any(found.values()):
                 listed = await list_if_defined(self._api, kind)
                 found[kind] = listed.items if listed else ()
-        return World(lambda kind: found.get(kind, ()))
+        return GatewaySnapshot(lambda kind: found.get(kind, ()))
 
     async def pods_at(self, address: str) -> list[Object]:
         """Return the pods that have an address."""

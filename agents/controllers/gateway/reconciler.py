@@ -16,7 +16,7 @@ from podwire.emulator.kube.client.resource import (
 )
 from podwire.emulator.kube.gateway.attachment import attach
 from podwire.emulator.kube.gateway.kinds import GATEWAYS, PROXY_NAMESPACE
-from podwire.emulator.kube.gateway.references import World
+from podwire.emulator.kube.gateway.references import GatewaySnapshot
 from podwire.emulator.userland.gateway.certificates import TLS_SECRETS, Certificates
 
 if TYPE_CHECKING:
@@ -54,10 +54,12 @@ class Reconciler:
         await self._secrets.synced.wait()
         listers, now = self._listers, self._context.now()
         # No status depends on EndpointSlices.
-        world = World(
+        snapshot = GatewaySnapshot(
             lambda e: listers[e].list() if e in listers else (), self._certificates.problem
         )
-        tables = [attach(world, each) for each in world.all(GATEWAYS) if world.is_built_in(each)]
+        tables = [
+            attach(snapshot, each) for each in snapshot.all(GATEWAYS) if snapshot.is_built_in(each)
+        ]
         errors: dict[str, ApiError] = {}
 
         async def attempt(name: str, action: Action) -> None:
@@ -74,12 +76,12 @@ class Reconciler:
             existing = listers[resource].list(PROXY_NAMESPACE)
             for name, action in proxies.plan_proxies(tables, resource, existing):
                 await attempt(name, action)
-        patches = [*status.plan_routes(world, tables, now)]
+        patches = [*status.plan_routes(snapshot, tables, now)]
         for table in tables:
             name = proxies.proxy_name(table.gateway)
             deployment = listers[DEPLOYMENTS].get(PROXY_NAMESPACE, name)
             failure = str(errors.get("") or errors.get(name) or "")
-            patches += status.plan_gateway(world, table, deployment, failure, now)
+            patches += status.plan_gateway(snapshot, table, deployment, failure, now)
         for patch in patches:
             await attempt("", patch)
         if errors:

@@ -11,7 +11,7 @@ from podwire.emulator.kube.client.resource import NAMESPACES
 from podwire.emulator.kube.gateway import kinds, support
 from podwire.emulator.kube.gateway.references import (
     Backend,
-    Problem,
+    GatewayProblem,
     certificate_problem,
     resolve_backend,
     target_of,
@@ -19,7 +19,7 @@ from podwire.emulator.kube.gateway.references import (
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.gateway.references import World
+    from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
 # The host name of a listener or route that has none.
 ANY_HOST: Final = "*"
@@ -36,13 +36,13 @@ class Listener(NamedTuple):
     spec: Object
     admits_http_routes: bool
     # Accepted is false.
-    rejected: Problem | None
+    rejected: GatewayProblem | None
     # ResolvedRefs is false with either of these.
-    bad_certificate: Problem | None
-    bad_kinds: Problem | None
+    bad_certificate: GatewayProblem | None
+    bad_kinds: GatewayProblem | None
 
     @property
-    def problem(self) -> Problem | None:
+    def problem(self) -> GatewayProblem | None:
         """Why it serves no requests, or None."""
         unusable = None if self.admits_http_routes else self.bad_kinds
         return self.rejected or self.bad_certificate or unusable
@@ -54,14 +54,14 @@ class Parent(NamedTuple):
     route: Object
     reference: Object
     # Accepted is false.
-    problem: Problem | None
+    problem: GatewayProblem | None
     # By the name of each listener that it attaches to: the host names that they share.
     hostnames: dict[str, tuple[str, ...]]
     # For each rule.
     backends: tuple[tuple[Backend, ...], ...]
 
     @property
-    def unresolved(self) -> Problem | None:
+    def unresolved(self) -> GatewayProblem | None:
         """Why ResolvedRefs is false, or None."""
         return next((each.problem for rule in self.backends for each in rule if each.problem), None)
 
@@ -70,7 +70,7 @@ class Table(NamedTuple):
     """A Gateway with the routes that refer to it, oldest first and then by name."""
 
     gateway: Object
-    problem: Problem | None
+    problem: GatewayProblem | None
     listeners: tuple[Listener, ...]
     parents: tuple[Parent, ...]
 
@@ -88,17 +88,19 @@ def parent_key(reference: Object, route: Object) -> tuple[str, str] | None:
     return target_of(reference, route) if kind == (GATEWAY_GROUP, "Gateway") else None
 
 
-def attach(world: World, gateway: Object) -> Table:
+def attach(snapshot: GatewaySnapshot, gateway: Object) -> Table:
     """Attach the routes to a Gateway; only the built-in one rejects what ``support`` lists."""
-    is_built_in = world.is_built_in(gateway)
-    listeners = tuple(_listener(world, gateway, e) for e in items(gateway, "spec", "listeners"))
+    is_built_in = snapshot.is_built_in(gateway)
+    listeners = tuple(_listener(snapshot, gateway, e) for e in items(gateway, "spec", "listeners"))
     problem = None
     if is_built_in:
-        problem = support.class_problem(world.class_of(gateway)) or support.gateway_problem(gateway)
+        problem = support.class_problem(snapshot.class_of(gateway)) or support.gateway_problem(
+            gateway
+        )
     table = Table(gateway, problem, listeners, ())
     parents = (
-        _parent(world, table, route, reference)
-        for route in sorted(world.all(kinds.ROUTES), key=_seniority)
+        _parent(snapshot, table, route, reference)
+        for route in sorted(snapshot.all(kinds.ROUTES), key=_seniority)
         for reference in items(route, "spec", "parentRefs")
         if parent_key(reference, route) == (namespace_of(gateway), name_of(gateway))
     )
@@ -110,17 +112,21 @@ def _seniority(route: Object) -> tuple[str, str]:
     return created, f"{namespace_of(route)}/{name_of(route)}"
 
 
-def _listener(world: World, gateway: Object, spec: Object) -> Listener:
+def _listener(snapshot: GatewaySnapshot, gateway: Object, spec: Object) -> Listener:
     port, protocol = spec["port"], spec["protocol"]
     is_http = protocol in ("HTTP", "HTTPS")
-    rejected = support.listener_problem(spec) if world.is_built_in(gateway) else None
+    rejected = support.listener_problem(spec) if snapshot.is_built_in(gateway) else None
     sharing = {e["protocol"] for e in items(gateway, "spec", "listeners") if e["port"] == port}
     if is_http and sharing >= {"HTTP", "HTTPS"}:
-        rejected = Problem("ProtocolConflict", f"port {port} has both HTTP and HTTPS listeners")
+        rejected = GatewayProblem(
+            "ProtocolConflict", f"port {port} has both HTTP and HTTPS listeners"
+        )
     wanted = [{"group": GATEWAY_GROUP} | each for each in items(spec, "allowedRoutes", "kinds")]
     bad_kinds = None
     if others := ", ".join(each["kind"] for each in wanted if each != ROUTE_KIND):
-        bad_kinds = Problem("InvalidRouteKinds", f"allowedRoutes.kinds has unsupported {others}")
+        bad_kinds = GatewayProblem(
+            "InvalidRouteKinds", f"allowedRoutes.kinds has unsupported {others}"
+        )
     return Listener(
         name=spec["name"],
         port=port,
@@ -129,40 +135,42 @@ def _listener(world: World, gateway: Object, spec: Object) -> Listener:
         spec=spec,
         admits_http_routes=is_http and (not wanted or ROUTE_KIND in wanted),
         rejected=rejected,
-        bad_certificate=certificate_problem(world, gateway, spec) if protocol == "HTTPS" else None,
+        bad_certificate=certificate_problem(snapshot, gateway, spec)
+        if protocol == "HTTPS"
+        else None,
         bad_kinds=bad_kinds,
     )
 
 
-def _parent(world: World, table: Table, route: Object, reference: Object) -> Parent:
+def _parent(snapshot: GatewaySnapshot, table: Table, route: Object, reference: Object) -> Parent:
     section, port = reference.get("sectionName"), reference.get("port")
     named = [e for e in table.listeners if section in (None, e.name) and port in (None, e.port)]
-    admitting = [each for each in named if _admits(world, table.gateway, each, route)]
+    admitting = [each for each in named if _admits(snapshot, table.gateway, each, route)]
     hostnames = {each.name: found for each in admitting if (found := _shared(each, route))}
     problem = None
     if not named:
         wanted = (f" named {section}" if section else "") + (f" on port {port}" if port else "")
-        problem = Problem("NoMatchingParent", f"the Gateway has no listener{wanted}")
+        problem = GatewayProblem("NoMatchingParent", f"the Gateway has no listener{wanted}")
     elif not admitting:
         text = (
             f"no listener's allowedRoutes admit HTTPRoutes of the namespace {namespace_of(route)}"
         )
-        problem = Problem("NotAllowedByListeners", text)
+        problem = GatewayProblem("NotAllowedByListeners", text)
     elif not hostnames:
         served = ", ".join(dict.fromkeys(each.hostname for each in admitting))
         text = f"none of the route's hostnames matches the listeners' {served}"
-        problem = Problem("NoMatchingListenerHostname", text)
-    elif world.is_built_in(table.gateway):
+        problem = GatewayProblem("NoMatchingListenerHostname", text)
+    elif snapshot.is_built_in(table.gateway):
         problem = support.route_problem(route)
-    unsupported = support.OTHER_APP_PROTOCOLS if world.is_built_in(table.gateway) else ()
+    unsupported = support.OTHER_APP_PROTOCOLS if snapshot.is_built_in(table.gateway) else ()
     backends = tuple(
-        tuple(resolve_backend(world, route, e, unsupported) for e in items(rule, "backendRefs"))
+        tuple(resolve_backend(snapshot, route, e, unsupported) for e in items(rule, "backendRefs"))
         for rule in items(route, "spec", "rules")
     )
     return Parent(route, reference, problem, {} if problem else hostnames, backends)
 
 
-def _admits(world: World, gateway: Object, listener: Listener, route: Object) -> bool:
+def _admits(snapshot: GatewaySnapshot, gateway: Object, listener: Listener, route: Object) -> bool:
     allowed = dig(listener.spec, "allowedRoutes", "namespaces") or {}
     if not listener.admits_http_routes:
         return False
@@ -172,7 +180,7 @@ def _admits(world: World, gateway: Object, listener: Listener, route: Object) ->
         selector = from_label_selector(allowed.get("selector"))
     except SelectorError:
         return False
-    labels = dig(world.get(NAMESPACES, "", namespace_of(route)), "metadata", "labels")
+    labels = dig(snapshot.get(NAMESPACES, "", namespace_of(route)), "metadata", "labels")
     return selector is not None and selector.matches(labels or {})
 
 

@@ -12,7 +12,7 @@ from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.base.http_urls import without_dot_segments
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.gateway.attachment import covers
-from podwire.emulator.kube.gateway.references import Problem
+from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -52,10 +52,10 @@ class Match(NamedTuple):
     backends: tuple[Backend, ...]
 
 
-class Miss(NamedTuple):
+class Unmatched(NamedTuple):
     """Why no rule serves a request; ``routes`` are those of the listener for its host."""
 
-    problem: Problem
+    problem: GatewayProblem
     listener: Listener | None = None
     routes: tuple[Object, ...] = ()
 
@@ -104,16 +104,18 @@ def is_misdirected(table: Table, request: Request, server_name: str) -> bool:
     return listener is not listener_for(table, request.port, server_name)
 
 
-def match_request(table: Table, request: Request) -> Match | Miss:
+def match_request(table: Table, request: Request) -> Match | Unmatched:
     """Return the rule with the highest precedence on the most specific listener."""
     host, port = request.host.lower().removesuffix("."), request.port
     if not any(each.port == port for each in table.listeners):
-        return Miss(Problem("NoListener", f"no listener has port {port}"))
+        return Unmatched(GatewayProblem("NoListener", f"no listener has port {port}"))
     listener = listener_for(table, port, host)
     if listener is None:
-        return Miss(Problem("NoListenerHostname", f"no listener on port {port} serves {host}"))
+        return Unmatched(
+            GatewayProblem("NoListenerHostname", f"no listener on port {port} serves {host}")
+        )
     if problem := table.problem or listener.problem:
-        return Miss(problem, listener)
+        return Unmatched(problem, listener)
     routes, path = [], request.path
     found: list[tuple[tuple[object, ...], Match]] = []
     for parent in table.parents:
@@ -133,9 +135,9 @@ def match_request(table: Table, request: Request) -> Match | Miss:
         return max(found, key=lambda each: each[0])[1]
     if not routes:
         text = f"no route of the listener {listener.name} serves {host}"
-        return Miss(Problem("NoRouteHostname", text), listener)
+        return Unmatched(GatewayProblem("NoRouteHostname", text), listener)
     text = f"no rule for {host} matches {request.method} {request.target}"
-    return Miss(Problem("NoRule", text), listener, tuple(routes))
+    return Unmatched(GatewayProblem("NoRule", text), listener, tuple(routes))
 
 
 def _conditions(match: Object) -> tuple[dict[str, Object], dict[str, Object]]:

@@ -17,7 +17,7 @@ from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.counterfactuals import assign, kubectl, named, subject_of
 from podwire.emulator.kube.gateway.attachment import attach, parent_key
 from podwire.emulator.kube.gateway.kinds import CLASSES, GATEWAYS, GRANTS, ROUTES
-from podwire.emulator.kube.gateway.references import Problem
+from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.counterfactuals import Path
     from podwire.emulator.kube.gateway.attachment import Listener, Parent, Table
-    from podwire.emulator.kube.gateway.references import World
+    from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
 # The kinds of findings.
 CONDITION: Final = "gateway-condition"
@@ -54,20 +54,22 @@ def _meant(name: str, names: Iterable[str]) -> str:
     return similar(name, known) or ("" if known[1:] else "".join(known))
 
 
-def _reported(statuses: Iterable[Object], kind: str) -> Problem | None:
+def _reported(statuses: Iterable[Object], kind: str) -> GatewayProblem | None:
     for each in (each for status in statuses for each in items(status, "conditions")):
         if (dig(each, "type"), dig(each, "status")) == (kind, "False"):
-            return Problem(str(each.get("reason")), quoted(each.get("message") or each["type"]))
+            return GatewayProblem(
+                str(each.get("reason")), quoted(each.get("message") or each["type"])
+            )
     return None
 
 
-def table_of(world: World, gateway: Object) -> Table:
+def table_of(snapshot: GatewaySnapshot, gateway: Object) -> Table:
     """Attach the routes to a Gateway, and add the rejections that only its controller knows."""
     # A user's own definition may have no schema.
     own = items(gateway, "spec", "listeners")
     valid = [each for each in own if all(dig(each, key) for key in ("name", "port", "protocol"))]
     spec = {**(gateway.get("spec") or {}), "listeners": valid}
-    table = attach(world, {**gateway, "spec": spec})
+    table = attach(snapshot, {**gateway, "spec": spec})
 
     def checked(listener: Listener) -> Listener:
         own = (e for e in items(gateway, "status", "listeners") if dig(e, "name") == listener.name)
@@ -78,7 +80,7 @@ def table_of(world: World, gateway: Object) -> Table:
     def accepted(parent: Parent) -> Parent:
         statuses = items(parent.route, "status", "parents")
         own = (each for each in statuses if dig(each, "parentRef") == parent.reference)
-        if parent.problem or world.is_built_in(gateway):
+        if parent.problem or snapshot.is_built_in(gateway):
             return parent
         problem = _reported(own, "Accepted")
         return parent._replace(problem=problem, hostnames={}) if problem else parent
@@ -87,12 +89,12 @@ def table_of(world: World, gateway: Object) -> Table:
     return table._replace(listeners=(*listeners,), parents=(*parents,))
 
 
-def why_no_class(world: World, gateway: Object) -> Reason | None:
+def why_no_class(snapshot: GatewaySnapshot, gateway: Object) -> Reason | None:
     """Explain that a Gateway's class does not exist."""
-    if world.class_of(gateway) is not None:
+    if snapshot.class_of(gateway) is not None:
         return None
     wanted = str(dig(gateway, "spec", "gatewayClassName"))
-    known = [name_of(each) for each in world.all(CLASSES)]
+    known = [name_of(each) for each in snapshot.all(CLASSES)]
     text = f"is not claimed by any controller: its GatewayClass {wanted} does not exist"
     text += f"; the cluster has {listed(known, MAX_LISTED) or 'no GatewayClass'}"
     found = about(UNCLAIMED, "Gateway", gateway, text, "Name the class of a controller")
@@ -101,10 +103,12 @@ def why_no_class(world: World, gateway: Object) -> Reason | None:
     return _setting(found, remedy, "Gateway", gateway, ("gatewayClassName",), choice)
 
 
-def why_closed(world: World, table: Table, listeners: Iterable[Listener]) -> Reason | None:
+def why_closed(
+    snapshot: GatewaySnapshot, table: Table, listeners: Iterable[Listener]
+) -> Reason | None:
     """Explain that a Gateway, or each of these listeners, accepts no requests."""
     gateway, own = table.gateway, [*listeners]
-    if found := why_no_class(world, gateway):
+    if found := why_no_class(snapshot, gateway):
         return found
     if table.problem:
         text = f"is not accepted: {table.problem.message}"
@@ -115,11 +119,11 @@ def why_closed(world: World, table: Table, listeners: Iterable[Listener]) -> Rea
     return None
 
 
-def why_no_parent(world: World, route: Object, reference: Object) -> Reason | None:
+def why_no_parent(snapshot: GatewaySnapshot, route: Object, reference: Object) -> Reason | None:
     """Explain that the Gateway of one of a route's ``parentRefs`` does not exist."""
-    if (key := parent_key(reference, route)) is None or world.get(GATEWAYS, *key):
+    if (key := parent_key(reference, route)) is None or snapshot.get(GATEWAYS, *key):
         return None
-    (namespace, name), gateways = key, [*world.all(GATEWAYS)]
+    (namespace, name), gateways = key, [*snapshot.all(GATEWAYS)]
     text = f"names the parent Gateway {namespace}/{name}, which does not exist"
     meant = [each for each in gateways if name_of(each) == name]
     if not meant:
@@ -178,21 +182,23 @@ def _admitting(found: Reason, table: Table, parent: Parent) -> Reason:
     return found._replace(commands=about("", "Gateway", gateway, "", "").commands, remedy=remedy)
 
 
-def why_invalid(world: World, table: Table, route: Object, at: tuple[int, int]) -> Reason | None:
+def why_invalid(
+    snapshot: GatewaySnapshot, table: Table, route: Object, at: tuple[int, int]
+) -> Reason | None:
     """Explain why a backend is invalid; ``at`` has the indexes of the rule and of the backend."""
     backend = next(each for each in table.parents if each.route is route).backends[at[0]][at[1]]
     if backend.problem is None:
         return None
     (reason, message), (namespace, name, *_) = backend.problem, backend
-    service = world.get(SERVICES, namespace, name)
+    service = snapshot.get(SERVICES, namespace, name)
     is_alias = reason == "BackendNotFound" and dig(service, "spec", "type") == "ExternalName"
     # Other controllers may support these.
-    if (is_alias or reason == "InvalidKind") and not world.is_built_in(table.gateway):
+    if (is_alias or reason == "InvalidKind") and not snapshot.is_built_in(table.gateway):
         return None
     text = f"has an invalid backend in rules[{at[0]}] ({reason}): {message}"
     field, value = "port" if service else "name", None
     if reason == "BackendNotFound" and service is None:
-        value, others = _similar_service(world, namespace, name)
+        value, others = _similar_service(snapshot, namespace, name)
         text += f"; there is {others}" if others else ""
     elif reason == "BackendNotFound" and not is_alias:
         ports = items(service, "spec", "ports")
@@ -207,11 +213,15 @@ def why_invalid(world: World, table: Table, route: Object, at: tuple[int, int]) 
     return _setting(found, "Correct the backend", "HTTPRoute", route, path, value)
 
 
-def _similar_service(world: World, namespace: str, name: str) -> tuple[str, str]:
+def _similar_service(snapshot: GatewaySnapshot, namespace: str, name: str) -> tuple[str, str]:
     """Return the correction of a misspelled name, or "", and the Services it may mean."""
-    if others := [named("Service", each) for each in world.all(SERVICES) if name_of(each) == name]:
+    if others := [
+        named("Service", each) for each in snapshot.all(SERVICES) if name_of(each) == name
+    ]:
         return "", listed(others, MAX_LISTED)
-    near = similar(name, (name_of(e) for e in world.all(SERVICES) if namespace_of(e) == namespace))
+    near = similar(
+        name, (name_of(e) for e in snapshot.all(SERVICES) if namespace_of(e) == namespace)
+    )
     return near, near and f"a Service {near}"
 
 
@@ -228,24 +238,28 @@ def _grant(route: Object, namespace: str, service: str) -> list[str]:
     return ["sh", "-c", 'echo "$0" | kubectl create -f -', text]
 
 
-def parents_of(world: World, route: Object) -> Iterator[tuple[Table | None, Reason | None]]:
+def parents_of(
+    snapshot: GatewaySnapshot, route: Object
+) -> Iterator[tuple[Table | None, Reason | None]]:
     """Yield each Gateway that a route names, if it exists, and why it does not serve the route."""
     for reference in items(route, "spec", "parentRefs"):
         if (key := parent_key(reference, route)) is None:
             continue
-        if (gateway := world.get(GATEWAYS, *key)) is None:
-            yield None, why_no_parent(world, route, reference)
+        if (gateway := snapshot.get(GATEWAYS, *key)) is None:
+            yield None, why_no_parent(snapshot, route, reference)
             continue
-        table = table_of(world, gateway)
+        table = table_of(snapshot, gateway)
         parent = next(e for e in table.parents if e.route is route and e.reference is reference)
         attached = (each for each in table.listeners if each.name in parent.hostnames)
-        yield table, why_closed(world, table, attached) or why_rejected(table, parent)
+        yield table, why_closed(snapshot, table, attached) or why_rejected(table, parent)
 
 
-def route_faults(world: World, route: Object) -> Iterator[Reason]:
+def route_faults(snapshot: GatewaySnapshot, route: Object) -> Iterator[Reason]:
     """Yield the faults of a route's parents and backends."""
-    for table, reason in parents_of(world, route):
+    for table, reason in parents_of(snapshot, route):
         yield from filter(None, [reason])
         for number, rule in enumerate(items(route, "spec", "rules")):
             places = ((number, at) for at in range(len(items(rule, "backendRefs"))))
-            yield from filter(None, (table and why_invalid(world, table, route, e) for e in places))
+            yield from filter(
+                None, (table and why_invalid(snapshot, table, route, e) for e in places)
+            )

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
-# The resources that a ``World`` reads.
+# The resources that a ``GatewaySnapshot`` reads.
 INPUTS: Final = (*kinds.RESOURCES, NAMESPACES, SERVICES, ENDPOINTSLICES)
 _PORTS: Final = range(1, 65536)
 
 
-class Problem(NamedTuple):
+class GatewayProblem(NamedTuple):
     """The reason and the message of a false condition."""
 
     reason: str
@@ -34,12 +34,12 @@ class Backend(NamedTuple):
     name: str
     port: int
     weight: int
-    problem: Problem | None = None
+    problem: GatewayProblem | None = None
     # The addresses and ports of the ready endpoints.
     endpoints: tuple[tuple[str, int], ...] = ()
 
 
-class World:
+class GatewaySnapshot:
     """A snapshot of the objects that decide how Gateways route."""
 
     def __init__(
@@ -93,7 +93,9 @@ def target_of(reference: Object, owner: Object) -> tuple[str, str]:
     return reference.get("namespace") or namespace_of(owner), reference.get("name") or ""
 
 
-def _denial(world: World, source: tuple[str, str], kind: str, target: tuple[str, str]) -> str:
+def _denial(
+    snapshot: GatewaySnapshot, source: tuple[str, str], kind: str, target: tuple[str, str]
+) -> str:
     """Return why objects of the kind and namespace ``source`` may not refer to a core object."""
     namespace, name = target
     sender = {"group": GATEWAY_GROUP, "kind": source[0], "namespace": source[1]}
@@ -104,7 +106,7 @@ def _denial(world: World, source: tuple[str, str], kind: str, target: tuple[str,
             not each.get("group") and each.get("kind") == kind and each.get("name", name) == name
             for each in items(grant, "spec", "to")
         )
-        for grant in world.all(kinds.GRANTS)
+        for grant in snapshot.all(kinds.GRANTS)
     ):
         return ""
     return (
@@ -119,16 +121,16 @@ def _other_kind(reference: Object, expected: str) -> str:
 
 
 def resolve_backend(
-    world: World, route: Object, reference: Object, unsupported: Container[str] = ()
+    snapshot: GatewaySnapshot, route: Object, reference: Object, unsupported: Container[str] = ()
 ) -> Backend:
     """Resolve one of a route's ``backendRefs``; ``unsupported`` are values of ``appProtocol``."""
     namespace, name = target = target_of(reference, route)
     backend = Backend(namespace, name, reference.get("port", 0), reference.get("weight", 1))
     if text := _other_kind(reference, "Service"):
-        return backend._replace(problem=Problem("InvalidKind", f"the backend {text}"))
-    if text := _denial(world, ("HTTPRoute", namespace_of(route)), "Service", target):
-        return backend._replace(problem=Problem("RefNotPermitted", text))
-    service = world.get(SERVICES, namespace, name)
+        return backend._replace(problem=GatewayProblem("InvalidKind", f"the backend {text}"))
+    if text := _denial(snapshot, ("HTTPRoute", namespace_of(route)), "Service", target):
+        return backend._replace(problem=GatewayProblem("RefNotPermitted", text))
+    service = snapshot.get(SERVICES, namespace, name)
     if service is None:
         text = "does not exist"
     elif dig(service, "spec", "type") == "ExternalName":
@@ -138,24 +140,28 @@ def resolve_backend(
             if port["port"] == backend.port and port.get("protocol", "TCP") == "TCP":
                 if port.get("appProtocol") in unsupported:
                     text = f"the appProtocol {port['appProtocol']} of {name} is not supported"
-                    return backend._replace(problem=Problem("UnsupportedProtocol", text))
-                return backend._replace(endpoints=world.endpoints(service, port))
+                    return backend._replace(problem=GatewayProblem("UnsupportedProtocol", text))
+                return backend._replace(endpoints=snapshot.endpoints(service, port))
         text = f"has no TCP port {backend.port}"
-    problem = Problem("BackendNotFound", f"the Service {namespace}/{name} {text}")
+    problem = GatewayProblem("BackendNotFound", f"the Service {namespace}/{name} {text}")
     return backend._replace(problem=problem)
 
 
-def certificate_problem(world: World, gateway: Object, listener: Object) -> Problem | None:
+def certificate_problem(
+    snapshot: GatewaySnapshot, gateway: Object, listener: Object
+) -> GatewayProblem | None:
     """Return why an HTTPS listener has no certificate, or None."""
     references = items(listener, "tls", "certificateRefs")
     if not references:
-        return Problem("InvalidCertificateRef", "an HTTPS listener needs tls.certificateRefs")
+        return GatewayProblem(
+            "InvalidCertificateRef", "an HTTPS listener needs tls.certificateRefs"
+        )
     for reference in references:
         namespace, name = target = target_of(reference, gateway)
         if text := _other_kind(reference, "Secret"):
-            return Problem("InvalidCertificateRef", f"the certificate {text}")
-        if text := _denial(world, ("Gateway", namespace_of(gateway)), "Secret", target):
-            return Problem("RefNotPermitted", text)
-        if text := world.secret_problem(namespace, name):
-            return Problem("InvalidCertificateRef", f"the Secret {namespace}/{name} {text}")
+            return GatewayProblem("InvalidCertificateRef", f"the certificate {text}")
+        if text := _denial(snapshot, ("Gateway", namespace_of(gateway)), "Secret", target):
+            return GatewayProblem("RefNotPermitted", text)
+        if text := snapshot.secret_problem(namespace, name):
+            return GatewayProblem("InvalidCertificateRef", f"the Secret {namespace}/{name} {text}")
     return None

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.gateway.references import World
+    from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
 _CONDITIONS: Final = ("Accepted", "Programmed", "ResolvedRefs")
 # The kinds of findings, and their remedies.
@@ -26,7 +26,9 @@ _OTHER_KIND: Final = (reasons.UNCLAIMED, "Use an HTTPRoute, or the class of anot
 _Problem = tuple[tuple[str, str], str]
 
 
-def reported(objects: Mapping[str, Sequence[Object]], world: World) -> Iterator[Reason]:
+def reported(
+    objects: Mapping[str, Sequence[Object]], snapshot: GatewaySnapshot
+) -> Iterator[Reason]:
     """Yield each Gateway, listener and route that has a false condition or no controller.
 
     ``objects`` are by kind and group.  A known cause replaces the controller's report.
@@ -37,23 +39,23 @@ def reported(objects: Mapping[str, Sequence[Object]], world: World) -> Iterator[
         if group != GATEWAY_GROUP or not (has_listeners or kind.endswith("Route")):
             continue
         for obj in found:
-            problems = (_of_gateway if has_listeners else _of_route)(obj, world)
+            problems = (_of_gateway if has_listeners else _of_route)(obj, snapshot)
             own = [reasons.about(what, kind, obj, text, to) for (what, to), text in problems]
             if own and kind == ROUTES.kind:
-                own = [*reasons.route_faults(world, obj)] or own
+                own = [*reasons.route_faults(snapshot, obj)] or own
             elif own and kind == GATEWAYS.kind and not _is_claimed(obj):
-                own = [reasons.why_no_class(world, obj) or own[0], *own[1:]]
+                own = [reasons.why_no_class(snapshot, obj) or own[0], *own[1:]]
             yield from own
 
 
-def _of_gateway(gateway: Object, world: World) -> Iterator[_Problem]:
+def _of_gateway(gateway: Object, snapshot: GatewaySnapshot) -> Iterator[_Problem]:
     """Yield the problems of a Gateway, or of a ListenerSet, which has a parent and no class."""
     if failures := _failures(gateway.get("status")):
         yield _REJECTED, f"has {failures}"
     elif not _is_claimed(gateway) and (parent := dig(gateway, "spec", "parentRef")):
-        yield _unclaimed_for(_parent(parent, gateway), world)
+        yield _unclaimed_for(_parent(parent, gateway), snapshot)
     elif not _is_claimed(gateway):
-        yield _UNCLAIMED, f"is not claimed by any controller: {_class_problem(gateway, world)}"
+        yield _UNCLAIMED, f"is not claimed by any controller: {_class_problem(gateway, snapshot)}"
     statuses = {str(dig(each, "name")): each for each in items(gateway, "status", "listeners")}
     # A controller that rejects a whole Gateway reports on no listener.
     if not statuses:
@@ -65,33 +67,33 @@ def _of_gateway(gateway: Object, world: World) -> Iterator[_Problem]:
             yield _REJECTED, f"has the listener {name} with {failures}"
 
 
-def _class_problem(gateway: Object, world: World) -> str:
+def _class_problem(gateway: Object, snapshot: GatewaySnapshot) -> str:
     name = str(dig(gateway, "spec", "gatewayClassName"))
-    found = world.get(CLASSES, "", name)
+    found = snapshot.get(CLASSES, "", name)
     if failures := _failures(dig(found, "status")):
         return f"its GatewayClass {name} has {failures}"
     return f"{dig(found, 'spec', 'controllerName')} of its GatewayClass {name} has set no status"
 
 
-def _of_route(route: Object, world: World) -> Iterator[_Problem]:
+def _of_route(route: Object, snapshot: GatewaySnapshot) -> Iterator[_Problem]:
     parents = [_parent(each, route) for each in items(route, "spec", "parentRefs")]
     if not parents:
         yield _UNCLAIMED, "is not claimed by any controller: it has no parentRefs"
     statuses = items(route, "status", "parents")
     for parent in dict.fromkeys(parents):
         own = [each for each in statuses if _parent(dig(each, "parentRef"), route) == parent]
-        gateway = world.get(GATEWAYS, *parent[1:3]) if parent[0] == GATEWAYS.kind else None
-        if not own and gateway and world.is_built_in(gateway) and route["kind"] != ROUTES.kind:
+        gateway = snapshot.get(GATEWAYS, *parent[1:3]) if parent[0] == GATEWAYS.kind else None
+        if not own and gateway and snapshot.is_built_in(gateway) and route["kind"] != ROUTES.kind:
             yield _OTHER_KIND, f"has the parent {_describe(*parent)}, which serves only HTTPRoutes"
         elif not own:
-            yield _unclaimed_for(parent, world)
+            yield _unclaimed_for(parent, snapshot)
         for failures in filter(None, map(_failures, own)):
             yield _REJECTED, f"has, for its parent {_describe(*parent)}, {failures}"
 
 
-def _unclaimed_for(parent: tuple[str, ...], world: World) -> _Problem:
+def _unclaimed_for(parent: tuple[str, ...], snapshot: GatewaySnapshot) -> _Problem:
     kind, namespace, name, _ = parent
-    is_missing = kind == "Gateway" and world.get(GATEWAYS, namespace, name) is None
+    is_missing = kind == "Gateway" and snapshot.get(GATEWAYS, namespace, name) is None
     why = ", which does not exist" if is_missing else ""
     return _UNCLAIMED, f"is not claimed by any controller for its parent {_describe(*parent)}{why}"
 

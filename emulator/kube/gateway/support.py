@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.gateway.references import Problem
+from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -26,23 +26,31 @@ def _others(obj: Object | None, supported: str, path: str) -> list[str]:
     return [f"{path}.{key}" for key, value in (obj or {}).items() if value and key not in known]
 
 
-def _unsupported(parts: Iterable[str], reason: str = "UnsupportedValue") -> Problem | None:
+def _unsupported(parts: Iterable[str], reason: str = "UnsupportedValue") -> GatewayProblem | None:
     listed = ", ".join(parts)
-    return Problem(reason, f"the built-in Gateway does not support {listed}") if listed else None
+    return (
+        GatewayProblem(reason, f"the built-in Gateway does not support {listed}")
+        if listed
+        else None
+    )
 
 
-def class_problem(gateway_class: Object | None) -> Problem | None:
+def class_problem(gateway_class: Object | None) -> GatewayProblem | None:
     """Return why a GatewayClass is not accepted, or None."""
     if dig(gateway_class, "spec", "parametersRef"):
-        return Problem("InvalidParameters", f"{_NO_PARAMETERS} the class's spec.parametersRef")
+        return GatewayProblem(
+            "InvalidParameters", f"{_NO_PARAMETERS} the class's spec.parametersRef"
+        )
     return None
 
 
-def gateway_problem(gateway: Object) -> Problem | None:
+def gateway_problem(gateway: Object) -> GatewayProblem | None:
     """Return why a Gateway is not accepted, apart from its listeners, or None."""
     spec = gateway.get("spec") or {}
     if dig(spec, "infrastructure", "parametersRef"):
-        return Problem("InvalidParameters", f"{_NO_PARAMETERS} spec.infrastructure.parametersRef")
+        return GatewayProblem(
+            "InvalidParameters", f"{_NO_PARAMETERS} spec.infrastructure.parametersRef"
+        )
     if spec.get("addresses"):
         return _unsupported(["spec.addresses"], "UnsupportedAddress")
     supported = "gatewayClassName listeners infrastructure"
@@ -51,7 +59,7 @@ def gateway_problem(gateway: Object) -> Problem | None:
     return _unsupported(_others(spec, supported, "spec"))
 
 
-def listener_problem(listener: Object) -> Problem | None:
+def listener_problem(listener: Object) -> GatewayProblem | None:
     """Return why a listener is not accepted, or None."""
     if (protocol := listener["protocol"]) not in ("HTTP", "HTTPS"):
         return _unsupported([f"the protocol {protocol}; use HTTP or HTTPS"], "UnsupportedProtocol")
@@ -61,7 +69,7 @@ def listener_problem(listener: Object) -> Problem | None:
     return _unsupported(parts)
 
 
-def route_problem(route: Object) -> Problem | None:
+def route_problem(route: Object) -> GatewayProblem | None:
     """Return why an HTTPRoute is not accepted, or None."""
     parts = _others(route.get("spec"), "parentRefs hostnames rules", "spec")
     for number, rule in enumerate(items(route, "spec", "rules")):

@@ -16,7 +16,13 @@ from podwire.emulator.kube.counterfactuals import kubectl, named
 from podwire.emulator.kube.gateway.attachment import ANY_HOST, covers
 from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
 from podwire.emulator.kube.gateway.kinds import GATEWAY_ANNOTATION, GATEWAYS, ROUTES
-from podwire.emulator.kube.gateway.matching import Match, Miss, Request, match_request, prefix_of
+from podwire.emulator.kube.gateway.matching import (
+    Match,
+    Request,
+    Unmatched,
+    match_request,
+    prefix_of,
+)
 from podwire.emulator.kube.gateway.reasons import (
     MAX_LISTED,
     NO_RULE,
@@ -35,7 +41,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.attachment import Listener, Table
-    from podwire.emulator.kube.gateway.references import Backend, World
+    from podwire.emulator.kube.gateway.references import Backend, GatewaySnapshot
 
 CONNECT_TIMEOUT_S: Final = 5.0
 _NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
@@ -81,9 +87,9 @@ class Decision(NamedTuple):
         return self.share < 1 or status == self.status or min(status, self.status) >= 500
 
 
-def tables_of(world: World) -> list[Table]:
+def tables_of(snapshot: GatewaySnapshot) -> list[Table]:
     """Return all Gateways with their routes."""
-    return [table_of(world, each) for each in world.all(GATEWAYS)]
+    return [table_of(snapshot, each) for each in snapshot.all(GATEWAYS)]
 
 
 def published(gateway: Object) -> list[str]:
@@ -92,10 +98,10 @@ def published(gateway: Object) -> list[str]:
     return [each for each in values if address_or_none(each) is not None]
 
 
-def _entrances(world: World, gateway: Object) -> Iterator[Object]:
+def _entrances(snapshot: GatewaySnapshot, gateway: Object) -> Iterator[Object]:
     """Yield the Services in front of a Gateway's proxies."""
     namespace, name, own = namespace_of(gateway), name_of(gateway), {*published(gateway)}
-    for each in world.all(SERVICES):
+    for each in snapshot.all(SERVICES):
         key = dig(each, "metadata", "annotations", GATEWAY_ANNOTATION)
         key = key or f"{namespace_of(each)}/{dig(each, 'metadata', 'labels', _NAME_LABEL) or ''}"
         addresses = *addresses_of(each), *items(each, "spec", "clusterIPs")
@@ -103,36 +109,38 @@ def _entrances(world: World, gateway: Object) -> Iterator[Object]:
             yield each
 
 
-def proxies_of(world: World, gateway: Object) -> set[str]:
+def proxies_of(snapshot: GatewaySnapshot, gateway: Object) -> set[str]:
     """Return the addresses at which a Gateway's proxies receive requests."""
-    services = _entrances(world, gateway)
-    behind = (world.endpoints(e, port) for e in services for port in items(e, "spec", "ports"))
+    services = _entrances(snapshot, gateway)
+    behind = (snapshot.endpoints(e, port) for e in services for port in items(e, "spec", "ports"))
     return {*published(gateway), *(address for each in behind for address, _ in each)}
 
 
-def _outer_port(world: World, table: Table, listener: Listener) -> int:
+def _outer_port(snapshot: GatewaySnapshot, table: Table, listener: Listener) -> int:
     """Return the port for clients; some controllers' listeners have their pods' ports."""
-    ports = [(e, p) for e in _entrances(world, table.gateway) for p in items(e, "spec", "ports")]
+    ports = [(e, p) for e in _entrances(snapshot, table.gateway) for p in items(e, "spec", "ports")]
     if all(port["port"] != listener.port for _, port in ports):
         for service, port in ports:
-            if any(number == listener.port for _, number in world.endpoints(service, port)):
+            if any(number == listener.port for _, number in snapshot.endpoints(service, port)):
                 return int(port["port"])
     return listener.port
 
 
-def _plan(world: World, table: Table, port: int) -> tuple[Plan, dict[int, Listener]]:
+def _plan(snapshot: GatewaySnapshot, table: Table, port: int) -> tuple[Plan, dict[int, Listener]]:
     """Return a Gateway's addresses, and its listeners at a port, or all, by their indexes."""
     gateway = table.gateway
-    outer = [_outer_port(world, table, each) for each in table.listeners]
+    outer = [_outer_port(snapshot, table, each) for each in table.listeners]
     own = {at: each for at, each in enumerate(table.listeners) if port in (0, outer[at])}
-    reason = why_closed(world, table, own.values())
+    reason = why_closed(snapshot, table, own.values())
     if reason is None and not own:
         text = f"has no listener on port {port}, only on {listed(outer, MAX_LISTED)}"
         reason = about(NO_RULE, "Gateway", gateway, text, "Use such a port, or add a listener")
-    inner = (ip for each in _entrances(world, gateway) for ip in items(each, "spec", "clusterIPs"))
+    inner = (
+        ip for each in _entrances(snapshot, gateway) for ip in items(each, "spec", "clusterIPs")
+    )
     addresses = published(gateway) or [each for each in inner if each != "None"]
     if reason is None and not addresses:
-        controller = dig(world.class_of(gateway), "spec", "controllerName")
+        controller = dig(snapshot.class_of(gateway), "spec", "controllerName")
         text = f"has no address: its controller {controller} has published none"
         reason = about(UNCLAIMED, "Gateway", gateway, text, "Check that the controller runs")
     return (Plan(reason=reason), {}) if reason else (Plan((*addresses,)), own)
@@ -153,13 +161,15 @@ def _example(match: Object, port: int, hostname: str) -> Request | None:
     return request if is_literal and is_safe and match.get("method", "GET") == "GET" else None
 
 
-def _with_requests(world: World, table: Table, port: int, route: Object | None = None) -> Plan:
+def _with_requests(
+    snapshot: GatewaySnapshot, table: Table, port: int, route: Object | None = None
+) -> Plan:
     """Return a request for each listener, host name and match of a route, or of all routes."""
-    plan, listeners = _plan(world, table, port)
+    plan, listeners = _plan(snapshot, table, port)
     requests, notes, is_attached = [], [], False
     parents = [each for each in table.parents if route is None or each.route is route]
     for listener, parent in ((e, p) for e in listeners.values() if not e.problem for p in parents):
-        outer, name = _outer_port(world, table, listener), named("HTTPRoute", parent.route)
+        outer, name = _outer_port(snapshot, table, listener), named("HTTPRoute", parent.route)
         rules = enumerate(items(parent.route, "spec", "rules"))
         matches = [(at, each) for at, rule in rules for each in items(rule, "matches") or [{}]]
         for host in parent.hostnames.get(listener.name, ()):
@@ -187,13 +197,13 @@ def _with_requests(world: World, table: Table, port: int, route: Object | None =
     return Plan(reason=next(iter(rejections), empty))
 
 
-def plan_object(world: World, kind: str, obj: Object, port: int) -> Plan:
+def plan_object(snapshot: GatewaySnapshot, kind: str, obj: Object, port: int) -> Plan:
     """Plan the trace of a Gateway or an HTTPRoute; ``port`` is 0 for all listeners."""
     if kind == GATEWAYS.kind:
-        return _with_requests(world, table_of(world, obj), port)
+        return _with_requests(snapshot, table_of(snapshot, obj), port)
     plans = [
-        _with_requests(world, table, port, obj) if table and not reason else Plan(reason=reason)
-        for table, reason in parents_of(world, obj)
+        _with_requests(snapshot, table, port, obj) if table and not reason else Plan(reason=reason)
+        for table, reason in parents_of(snapshot, obj)
     ]
     if not plans and items(obj, "spec", "parentRefs"):
         raise UsageError(f"TO: trace follows only Gateways, and {named(kind, obj)} names none")
@@ -213,57 +223,61 @@ def _names(route: Object, host: str) -> bool:
     return any(covers(each, host) for each in items(route, "spec", "hostnames"))
 
 
-def _unserved(world: World, request: Request, table: Table | None = None) -> Reason | None:
+def _unserved(
+    snapshot: GatewaySnapshot, request: Request, table: Table | None = None
+) -> Reason | None:
     """Explain why no Gateway serves a route for a request; with a ``table``, also for its path."""
-    for route in world.all(ROUTES):
+    for route in snapshot.all(ROUTES):
         is_own = table is not None and any(each.route is route for each in table.parents)
         if not (_names(route, request.host) or (is_own and not items(route, "spec", "hostnames"))):
             continue
         rules = items(route, "spec", "rules")
         prefixes = (prefix_of(each) for rule in rules for each in items(rule, "matches") or [{}])
         if table is None or any(f"{request.path}/".startswith(f"{e}/") for e in prefixes):
-            reasons = [reason for _, reason in parents_of(world, route)]
+            reasons = [reason for _, reason in parents_of(snapshot, route)]
             if reasons and all(reasons):
                 return reasons[0]
     return None
 
 
-def _best(tables: Sequence[Table], request: Request) -> tuple[Table, Match | Miss]:
+def _best(tables: Sequence[Table], request: Request) -> tuple[Table, Match | Unmatched]:
     """Return the Gateway that comes closest to serving a request."""
 
-    def progress(found: Match | Miss) -> int:
+    def progress(found: Match | Unmatched) -> int:
         return 3 if isinstance(found, Match) else bool(found.listener) + bool(found.routes)
 
     return max(((e, match_request(e, request)) for e in tables), key=lambda e: progress(e[1]))
 
 
-def plan_url(world: World, request: Request) -> Plan | None:
+def plan_url(snapshot: GatewaySnapshot, request: Request) -> Plan | None:
     """Plan the trace of a URL; None if no listener or route names its host."""
     request = request._replace(host=(host := request.host.removesuffix(".")))
     tables = [
         table
-        for table in tables_of(world)
+        for table in tables_of(snapshot)
         if any(e.hostname != ANY_HOST and covers(e.hostname, host) for e in table.listeners)
         or any(each.hostnames and _names(each.route, host) for each in table.parents)
     ]
     if not tables:
-        reason = _unserved(world, request)
+        reason = _unserved(snapshot, request)
         return reason and Plan(reason=reason)
     table, found = _best(tables, request)
-    reason = why_closed(world, table, filter(None, [found.listener]))
-    return Plan(reason=reason) if reason else _plan(world, table, request.port)[0]
+    reason = why_closed(snapshot, table, filter(None, [found.listener]))
+    return Plan(reason=reason) if reason else _plan(snapshot, table, request.port)[0]
 
 
-def follow(world: World, request: Request, receiver: tuple[str, int]) -> Decision | None:
+def follow(
+    snapshot: GatewaySnapshot, request: Request, receiver: tuple[str, int]
+) -> Decision | None:
     """Return what becomes of a request that ``receiver`` gets; None if that is no Gateway."""
-    tables = [e for e in tables_of(world) if receiver[0] in proxies_of(world, e.gateway)]
+    tables = [e for e in tables_of(snapshot) if receiver[0] in proxies_of(snapshot, e.gateway)]
     for port in (request.port, receiver[1]):
         if own := [each for each in tables if any(e.port == port for e in each.listeners)]:
             request = request._replace(port=port)
             table, found = _best(own, request)
             if isinstance(found, Match):
-                return _matched(world, table, found, request)
-            return _missed(world, table, found, request)
+                return _matched(snapshot, table, found, request)
+            return _missed(snapshot, table, found, request)
     return None
 
 
@@ -281,7 +295,7 @@ def describe_match(match: Object) -> str:
     return ", ".join(filter(None, (match.get("method"), path, *headers, *query)))
 
 
-def _missed(world: World, table: Table, miss: Miss, request: Request) -> Decision:
+def _missed(snapshot: GatewaySnapshot, table: Table, miss: Unmatched, request: Request) -> Decision:
     gateway, listener, message = table.gateway, miss.listener, miss.problem.message
     stages = (_listening(table, listener), ("rule", message)) if listener else ()
     if miss.routes:
@@ -297,12 +311,12 @@ def _missed(world: World, table: Table, miss: Miss, request: Request) -> Decisio
         text += f"; its routes serve {listed(hosts, MAX_LISTED)}" if hosts else ""
         remedy = "Request a host that has a route, or add a route for this one"
         reason = about(NO_RULE, "Gateway", gateway, text, remedy)
-    closed = why_closed(world, table, filter(None, [listener]))
-    reason = closed or _unserved(world, request, table) or reason
+    closed = why_closed(snapshot, table, filter(None, [listener]))
+    reason = closed or _unserved(snapshot, request, table) or reason
     return Decision(stages or (("listener", message),), reason, 404)
 
 
-def _matched(world: World, table: Table, match: Match, request: Request) -> Decision:
+def _matched(snapshot: GatewaySnapshot, table: Table, match: Match, request: Request) -> Decision:
     rule = f"{named('HTTPRoute', match.route)}, rules[{match.number}]"
     stages = _listening(table, match.listener), ("rule", f"{rule}: {describe_match(match.match)}")
     sent = apply_filters(match, request)
@@ -317,7 +331,7 @@ def _matched(world: World, table: Table, match: Match, request: Request) -> Deci
     for at, each in ((at, each) for at, each in enumerate(match.backends) if each.weight):
         share, service = each.weight / total, {"metadata": each._asdict()}
         notes = [f"{share * 100:.3g} %"] if share < 1 else []
-        if invalid := why_invalid(world, table, match.route, (match.number, at)):
+        if invalid := why_invalid(snapshot, table, match.route, (match.number, at)):
             faults.append((500, share, invalid))
             notes.append("invalid")
         elif each.endpoints:
@@ -333,7 +347,7 @@ def _matched(world: World, table: Table, match: Match, request: Request) -> Deci
         parts.append(f"{named('Service', service)}:{each.port}{details}")
     is_rewritten = (sent.host, sent.path) != (request.host, request.path)
     summary = ", ".join(parts) + (f", as {sent.host}{sent.target}" if is_rewritten else "")
-    known = sent if world.is_built_in(table.gateway) else None
+    known = sent if snapshot.is_built_in(table.gateway) else None
     found = Decision((*stages, ("backend", summary)), backends=(*backends,), request=known)
     if not faults:
         return found

@@ -10,8 +10,8 @@ from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.gateway.attachment import ANY_HOST
 from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
 from podwire.emulator.kube.gateway.matching import (
-    Miss,
     Request,
+    Unmatched,
     accepts_handshake,
     is_misdirected,
     match_request,
@@ -96,7 +96,7 @@ class Router:
             visit.set_variable("route", f"the TLS server name {server_name} has another listener")
             return visit.fail(421)
         match = match_request(self._table, request)
-        if isinstance(match, Miss):
+        if isinstance(match, Unmatched):
             visit.set_variable("route", match.problem.message)
             return visit.fail(404)
         rule = f"{key_of(match.route)} rules[{match.number}]"

@@ -9,7 +9,7 @@ from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.resource import SECRETS
 from podwire.emulator.kube.gateway.attachment import attach
 from podwire.emulator.kube.gateway.kinds import GATEWAYS
-from podwire.emulator.kube.gateway.references import INPUTS, World, target_of
+from podwire.emulator.kube.gateway.references import INPUTS, GatewaySnapshot, target_of
 from podwire.emulator.userland.gateway.certificates import TLS_SECRETS, Certificates
 from podwire.emulator.userland.gateway.core import Router, configuration
 from podwire.emulator.userland.ingress.program import (
@@ -58,9 +58,11 @@ class _Proxy:
 
     def _update(self) -> bool:
         """Apply the current objects; return whether nginx's files have changed."""
-        world = World(lambda each: self._informers[each].lister.list(), self._certificates.problem)
-        gateway = world.get(GATEWAYS, self._namespace, self._name)
-        table = attach(world, gateway) if gateway and world.is_built_in(gateway) else None
+        snapshot = GatewaySnapshot(
+            lambda each: self._informers[each].lister.list(), self._certificates.problem
+        )
+        gateway = snapshot.get(GATEWAYS, self._namespace, self._name)
+        table = attach(snapshot, gateway) if gateway and snapshot.is_built_in(gateway) else None
         self._router.update(table)
         listeners = [each for each in (table.listeners if table else ()) if not each.problem]
         # The pod that replaces this one serves a listener on its health port.

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from podwire.emulator.kube.gateway.attachment import attach
 from podwire.emulator.kube.gateway.filters import apply_filters
 from podwire.emulator.kube.gateway.kinds import ROUTES
-from podwire.emulator.kube.gateway.matching import Match, Miss, Request, match_request
-from podwire.emulator.kube.gateway.references import World
+from podwire.emulator.kube.gateway.matching import Match, Request, Unmatched, match_request
+from podwire.emulator.kube.gateway.references import GatewaySnapshot
 from tests.support.gateways import Object, filter_of, gateway, listener, route, rule
 
 # The patterns that cover each host, the most specific first.
@@ -49,9 +49,9 @@ CANDIDATES = st.builds(
 )
 
 
-def matched(routes: list[Object], request: Request, *listeners: Object) -> Match | Miss:
-    world = World(lambda resource: routes if resource == ROUTES else ())
-    return match_request(attach(world, gateway("edge", *listeners or [listener("a")])), request)
+def matched(routes: list[Object], request: Request, *listeners: Object) -> Match | Unmatched:
+    snapshot = GatewaySnapshot(lambda resource: routes if resource == ROUTES else ())
+    return match_request(attach(snapshot, gateway("edge", *listeners or [listener("a")])), request)
 
 
 def route_of(number: int, each: Candidate) -> Object:
@@ -103,7 +103,7 @@ def test_rules_rank_as_the_specification_orders(
             }
             found = matched([*left.values()], request)
             if not best:
-                assert isinstance(found, Miss)
+                assert isinstance(found, Unmatched)
                 break
             for criterion in criteria:
                 top = max(map(criterion, best.values()))
@@ -117,7 +117,7 @@ def test_a_specific_listener_hides_the_routes_of_a_general_one() -> None:
     listeners = listener("all"), listener("wild", hostname="*.b.test")
     assert isinstance(matched([general], Request(80, "b.test"), *listeners), Match)
     found = matched([general], Request(80, "a.b.test"), *listeners)
-    assert isinstance(found, Miss)
+    assert isinstance(found, Unmatched)
     assert found.problem.reason == "NoRouteHostname"
 
 

@@ -11,7 +11,7 @@ from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.gateway.attachment import ROUTE_KIND
 from podwire.emulator.kube.gateway.kinds import CONTROLLER_NAME, GATEWAYS, PROXY_NAMESPACE, ROUTES
-from podwire.emulator.kube.gateway.references import Problem
+from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -19,32 +19,36 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.shared.core.actions import Patch
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.attachment import Listener, Parent, Table
-    from podwire.emulator.kube.gateway.references import World
+    from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
 
 def plan_gateway(
-    world: World, table: Table, deployment: Object | None, failure: str, now: float
+    snapshot: GatewaySnapshot, table: Table, deployment: Object | None, failure: str, now: float
 ) -> list[Patch]:
     """Update a Gateway's status; ``failure`` is why its proxy's objects could not be written."""
     gateway, name = table.gateway, proxy_name(table.gateway)
-    service = world.get(SERVICES, PROXY_NAMESPACE, name)
+    service = snapshot.get(SERVICES, PROXY_NAMESPACE, name)
     assigned = items(service, "status", "loadBalancer", "ingress")
     addresses = [{"type": "IPAddress", "value": each["ip"]} for each in assigned if "ip" in each]
     accepted = condition("Accepted", table.problem)
     if not table.problem and (rejected := [each.name for each in table.listeners if each.rejected]):
-        problem = Problem("ListenersNotValid", f"listeners not accepted: {', '.join(rejected)}")
+        problem = GatewayProblem(
+            "ListenersNotValid", f"listeners not accepted: {', '.join(rejected)}"
+        )
         has_others = len(rejected) < len(table.listeners)
         accepted = condition("Accepted", problem) | {"status": str(has_others)}
     where = f"{PROXY_NAMESPACE}/{name}"
     waiting = None
     if table.problem or all(each.problem for each in table.listeners):
-        waiting = Problem("Invalid", "the Gateway has no listener that can serve requests")
+        waiting = GatewayProblem("Invalid", "the Gateway has no listener that can serve requests")
     elif failure:
-        waiting = Problem("NoResources", failure)
+        waiting = GatewayProblem("NoResources", failure)
     elif not dig(deployment, "status", "availableReplicas"):
-        waiting = Problem("Pending", f"the Deployment {where} has no available pod")
+        waiting = GatewayProblem("Pending", f"the Deployment {where} has no available pod")
     elif not addresses:
-        waiting = Problem("AddressNotAssigned", f"the Service {where} has no external address")
+        waiting = GatewayProblem(
+            "AddressNotAssigned", f"the Service {where} has no external address"
+        )
     programmed = condition("Programmed", waiting)
     status = {
         "addresses": addresses,
@@ -54,12 +58,14 @@ def plan_gateway(
     return update_status(GATEWAYS, gateway, status)
 
 
-def _listener(table: Table, listener: Listener, waiting: Problem | None, now: float) -> Object:
+def _listener(
+    table: Table, listener: Listener, waiting: GatewayProblem | None, now: float
+) -> Object:
     if problem := table.problem or listener.problem:
-        waiting = Problem("Invalid", problem.message)
+        waiting = GatewayProblem("Invalid", problem.message)
     elif waiting:
-        waiting = Problem("Pending", waiting.message)
-    conflicted = condition("Conflicted", Problem("NoConflicts", ""))
+        waiting = GatewayProblem("Pending", waiting.message)
+    conflicted = condition("Conflicted", GatewayProblem("NoConflicts", ""))
     if listener.rejected and listener.rejected.reason == "ProtocolConflict":
         conflicted = condition("Conflicted", listener.rejected) | {"status": "True"}
     conditions = (
@@ -79,13 +85,13 @@ def _listener(table: Table, listener: Listener, waiting: Problem | None, now: fl
     }
 
 
-def plan_routes(world: World, tables: Iterable[Table], now: float) -> Iterator[Patch]:
+def plan_routes(snapshot: GatewaySnapshot, tables: Iterable[Table], now: float) -> Iterator[Patch]:
     """Update this controller's entries in each route's status, and keep those of others."""
     parents: dict[str, list[Parent]] = {}
     for table in tables:
         for parent in table.parents:
             parents.setdefault(key_of(parent.route), []).append(parent)
-    for route in world.all(ROUTES):
+    for route in snapshot.all(ROUTES):
         wanted = parents.get(key_of(route), [])
         entries = []
         # Entries keep their order, or two controllers would rearrange them for ever.

@@ -9,7 +9,7 @@ from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.objects import punctuated
 from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.kube.gateway.references import World
+from podwire.emulator.kube.gateway.references import GatewaySnapshot
 from podwire.emulator.kube.gateway.reports import reported
 
 if TYPE_CHECKING:
@@ -18,9 +18,11 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
 
 
-def world_of(evidence: Evidence) -> World:
+def world_of(evidence: Evidence) -> GatewaySnapshot:
     """Return the objects that decide how Gateways route; call it through ``derived``."""
-    return World(lambda each: evidence.all(each.kind) or evidence.all(f"{each.kind}.{each.group}"))
+    return GatewaySnapshot(
+        lambda each: evidence.all(each.kind) or evidence.all(f"{each.kind}.{each.group}")
+    )
 
 
 def gateway_finding(reason: Reason, evidence: Evidence) -> Finding:
