@@ -38,7 +38,7 @@ from podwire.emulator.kube.client.resource import (
 from podwire.emulator.kube.gateway.kinds import GATEWAYS, ROUTES
 from podwire.emulator.kube.gateway.matching import Request
 from podwire.emulator.kube.gateway.references import INPUTS, GatewaySnapshot
-from podwire.emulator.kube.gateway.tracing import Plan, plan_object, plan_url
+from podwire.emulator.kube.gateway.trace_plans import Plan, plan_object, plan_url
 from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
 from podwire.emulator.userland.ingress.core.routes import ingress_for, requests_for

@@ -8,16 +8,16 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.text.phrases import listed, quoted
+from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.counterfactuals import assign, kubectl, named, subject_of
-from podwire.emulator.kube.gateway.attachment import attach, parent_key
+from podwire.emulator.kube.gateway.attachment import parent_key
 from podwire.emulator.kube.gateway.kinds import CLASSES, GATEWAYS, GRANTS, ROUTES
-from podwire.emulator.kube.gateway.references import GatewayProblem
+from podwire.emulator.kube.gateway.tables import table_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -52,41 +52,6 @@ def _meant(name: str, names: Iterable[str]) -> str:
     """Return the name that is similar to a wrong one, or the only one, or ""."""
     known = [*names]
     return similar(name, known) or ("" if known[1:] else "".join(known))
-
-
-def _reported(statuses: Iterable[Object], kind: str) -> GatewayProblem | None:
-    for each in (each for status in statuses for each in items(status, "conditions")):
-        if (dig(each, "type"), dig(each, "status")) == (kind, "False"):
-            return GatewayProblem(
-                str(each.get("reason")), quoted(each.get("message") or each["type"])
-            )
-    return None
-
-
-def table_of(snapshot: GatewaySnapshot, gateway: Object) -> Table:
-    """Attach the routes to a Gateway, and add the rejections that only its controller knows."""
-    # A user's own definition may have no schema.
-    own = items(gateway, "spec", "listeners")
-    valid = [each for each in own if all(dig(each, key) for key in ("name", "port", "protocol"))]
-    spec = {**(gateway.get("spec") or {}), "listeners": valid}
-    table = attach(snapshot, {**gateway, "spec": spec})
-
-    def checked(listener: Listener) -> Listener:
-        own = (e for e in items(gateway, "status", "listeners") if dig(e, "name") == listener.name)
-        problem = _reported(own, "ResolvedRefs")
-        is_fatal = problem is not None and problem.reason == "InvalidCertificateRef"
-        return listener._replace(bad_certificate=problem) if is_fatal else listener
-
-    def accepted(parent: Parent) -> Parent:
-        statuses = items(parent.route, "status", "parents")
-        own = (each for each in statuses if dig(each, "parentRef") == parent.reference)
-        if parent.problem or snapshot.is_built_in(gateway):
-            return parent
-        problem = _reported(own, "Accepted")
-        return parent._replace(problem=problem, hostnames={}) if problem else parent
-
-    listeners, parents = map(checked, table.listeners), map(accepted, table.parents)
-    return table._replace(listeners=(*listeners,), parents=(*parents,))
 
 
 def why_no_class(snapshot: GatewaySnapshot, gateway: Object) -> Reason | None:

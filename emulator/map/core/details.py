@@ -12,8 +12,9 @@ from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.kube.client.meta import pod_ips
-from podwire.emulator.kube.gateway.reasons import table_of
-from podwire.emulator.kube.gateway.tracing import describe_match, published
+from podwire.emulator.kube.gateway.entrances import published
+from podwire.emulator.kube.gateway.tables import table_of
+from podwire.emulator.kube.gateway.tracing import describe_match
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.link_facts import device_state, nic_state, properties

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 from podwire.emulator.diagnosis.core.objects import endpoints_of, ports_of, subject
 from podwire.emulator.diagnosis.core.services.gateways import world_of
 from podwire.emulator.diagnosis.core.services.ingresses import entrances, existing_backend
-from podwire.emulator.kube.gateway.tracing import backends_of, proxies_of, tables_of
+from podwire.emulator.kube.gateway.entrances import proxies_of
+from podwire.emulator.kube.gateway.tables import backends_of, tables_of
 from podwire.emulator.userland.ingress.core.routes import is_controller, routes_of
 
 if TYPE_CHECKING:

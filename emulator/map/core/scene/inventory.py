@@ -13,9 +13,9 @@ from podwire.emulator.diagnosis.core.services.gateways import world_of
 from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
+from podwire.emulator.kube.gateway.entrances import proxies_of, published
 from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
-from podwire.emulator.kube.gateway.reasons import table_of
-from podwire.emulator.kube.gateway.tracing import backends_of, proxies_of, published
+from podwire.emulator.kube.gateway.tables import backends_of, table_of
 from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
