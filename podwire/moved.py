@@ -318,6 +318,7 @@ LATER: Final = (
     ("emulator.diagnosis.core.datapath.places", "emulator.diagnosis.core.places"),
     ("emulator.reach.inputs.syntax", "emulator.kube.manifests.reader"),
     ("emulator.diagnosis.core.routing.reach", "emulator.diagnosis.core.reach"),
+    ("emulator.diagnosis.core.reach", "emulator.diagnosis.core.survey"),
     (
         "emulator.diagnosis.core.datapath.explain",
         "emulator.diagnosis.core.explainers.kernel_losses",

@@ -2,6 +2,6 @@
 
 The inputs are the ``evidence`` and, for a trace, the ``attempt``; the result is a ``finding``.
 ``causes`` combines the layers, each of which imports only the later ones: ``dns`` and
-``policies``; ``explainers``; ``datapath``; ``reach``, which surveys all obstacles; ``fabric``;
+``policies``; ``explainers``; ``datapath``; ``survey``, which collects all obstacles; ``fabric``;
 ``routing`` and ``services``.  Decisions use fields, not the wording of Podwire's messages.
 """

@@ -32,13 +32,13 @@ from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
-from podwire.emulator.diagnosis.core.reach import obstacles, survey, why_ambiguous, why_unreachable
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
+from podwire.emulator.diagnosis.core.survey import obstacles, survey, why_ambiguous, why_unreachable
 from podwire.emulator.kube.apimachinery.objects import is_true
 
 if TYPE_CHECKING:

@@ -20,8 +20,8 @@ from podwire.emulator.diagnosis.core.journey import journey_of, with_port
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import is_intended
-from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
+from podwire.emulator.diagnosis.core.survey import obstacles
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind,
 from podwire.emulator.diagnosis.core.objects import listed
 from podwire.emulator.diagnosis.core.obstacle import heal_all, on_node, reported
 from podwire.emulator.diagnosis.core.places import place_at, place_with, places
-from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.routing.deviations import (
     describe,
     is_larger_mtu,
     key_of,
     obstacle_for,
 )
+from podwire.emulator.diagnosis.core.survey import obstacles
 from podwire.emulator.net.addr import join_host_port, parse_address
 from podwire.emulator.net.faults import (
     DNS_RACE,

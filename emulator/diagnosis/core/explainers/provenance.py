@@ -10,7 +10,6 @@ from podwire.emulator.diagnosis.core.datapath import foreign_rules
 from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
 from podwire.emulator.diagnosis.core.finding import as_clause
 from podwire.emulator.diagnosis.core.places import is_router, place_with
-from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.routing.deviations import (
     describe,
     deviations_at,
@@ -18,6 +17,7 @@ from podwire.emulator.diagnosis.core.routing.deviations import (
     obstacle_for,
 )
 from podwire.emulator.diagnosis.core.services.addresses import is_within
+from podwire.emulator.diagnosis.core.survey import obstacles
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -18,7 +18,6 @@ from podwire.emulator.diagnosis.core.objects import (
     punctuated,
 )
 from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, is_allowed
-from podwire.emulator.diagnosis.core.reach import obstacles, why_stale
 from podwire.emulator.diagnosis.core.services import addresses, listeners, traffic
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.endpoints import why_endpoint_closed, why_no_endpoints
@@ -29,6 +28,7 @@ from podwire.emulator.diagnosis.core.services.ingresses import (
     why_tls_is_used,
 )
 from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
+from podwire.emulator.diagnosis.core.survey import obstacles, why_stale
 from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import KUBE_PROXY
