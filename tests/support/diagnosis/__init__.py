@@ -1,0 +1,1 @@
+"""Hand-built inputs for the direct tests of the diagnosis core."""
