@@ -26,7 +26,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
-    from podwire.agents.calico.parts.pinning import Pinning as Pinning
+    from podwire.agents.calico.tools.pinning import Pinning as Pinning
     from podwire.agents.pod_network import Network, Verb
 
 NETWORKS_GROUP: Final = "podwire.networks"
@@ -48,7 +48,7 @@ _PRESETS: Final = {
 }
 # Verb of the command line → its module and its one-line help.
 _VERBS: Final = {
-    "calicoctl": (".calico.parts.calicoctl", "run calicoctl against a Calico cluster"),
+    "calicoctl": (".calico.tools.calicoctl", "run calicoctl against a Calico cluster"),
 }
 
 NAMES: Final = tuple(_NETWORKS)
@@ -61,7 +61,7 @@ VERBS: Final = {name: text for name, (_, text) in _VERBS.items()}
 
 def pinning() -> type[Pinning]:
     """Return how the network ``PINNING`` reproduces the addresses of another cluster."""
-    found: type[Pinning] = _import(".calico.parts.pinning:Pinning")
+    found: type[Pinning] = _import(".calico.tools.pinning:Pinning")
     return found
 
 

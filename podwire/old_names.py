@@ -82,8 +82,8 @@ MOVED: Final = (
         },
     )
     | {
-        "agents.node.calico": "agents.calico.parts.node",
-        "agents.node.flannel": "agents.flannel.parts.node",
+        "agents.node.calico": "agents.calico.node.assembly",
+        "agents.node.flannel": "agents.flannel.node.assembly",
         "agents.node.network": "agents.pod_network",
     }
 )

@@ -303,19 +303,19 @@ class Calico(Network):
 
     def warm_up(self) -> None:
         """Compute once what is the same on every node."""
-        from podwire.agents.calico.parts.node import warm_up
+        from podwire.agents.calico.node.assembly import warm_up
 
         warm_up(self)
 
     def node(self, machine: Machine) -> NodeNetwork:
         """What runs in the calico-node pod, and the CNI plugin."""
-        from podwire.agents.calico.parts.node import CalicoNetwork
+        from podwire.agents.calico.node.assembly import CalicoNetwork
 
         return CalicoNetwork(self, machine)
 
     def control_plane(self) -> ControlPlaneNetwork:
         """Calico's resources in the API server, and its controllers."""
-        from podwire.agents.calico.parts.control_plane import CalicoControlPlane
+        from podwire.agents.calico.control_plane import CalicoControlPlane
 
         return CalicoControlPlane(peers_with_routers=self.as_per_rack, families=self.ip_families)
 
@@ -339,27 +339,27 @@ class Calico(Network):
         cls, flow: Flow, objects: Mapping[str, Sequence[dict[str, Any]]]
     ) -> Sequence[Ruling]:
         """The decisions of Calico's NetworkPolicies and GlobalNetworkPolicies."""
-        from podwire.agents.calico.parts.policy_rulings import rulings
+        from podwire.agents.calico.tools.policy_rulings import rulings
 
         return list(rulings(flow, objects))
 
     @classmethod
     def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
         """Peers that are not emulated, missing tiers and equal priorities."""
-        from podwire.agents.calico.parts.policy_problems import problems
+        from podwire.agents.calico.tools.policy_problems import problems
 
         return list(problems(objects))
 
     @classmethod
     def manifest_kinds(cls) -> Sequence[ManifestKind]:
         """Its resources, in calicoctl's form and as custom resources."""
-        from podwire.agents.calico.parts.manifests import manifest_kinds
+        from podwire.agents.calico.tools.manifests import manifest_kinds
 
         return list(manifest_kinds())
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet calico-node."""
-        from podwire.agents.calico.parts.system_pod import system_pod
+        from podwire.agents.calico.node.system_pod import system_pod
 
         return system_pod(self.autodetection, self.ip_families, self.pod_cidr6)
 
@@ -373,7 +373,7 @@ class Calico(Network):
 
     async def remembers_node(self, etcd: EtcdClient, name: str) -> bool:
         """Whether Calico's Node still exists."""
-        from podwire.agents.calico.parts.control_plane import has_node
+        from podwire.agents.calico.control_plane import has_node
 
         return await has_node(etcd, name)
 
@@ -381,7 +381,7 @@ class Calico(Network):
         self, etcd_endpoint: str, nodes: Sequence[str], clock: Clock, rng: random.Random
     ) -> None:
         """Let pods of the default namespace talk, and make reflectors if there is no mesh."""
-        from podwire.agents.calico.parts.comparison import prepare
+        from podwire.agents.calico.tools.comparison import prepare
 
         reflectors = not (self.mesh or self.as_per_rack)
         await prepare(etcd_endpoint, nodes, clock, rng, reflectors=reflectors)
@@ -401,14 +401,14 @@ class Calico(Network):
         self, etcd_endpoint: str, address: str, clock: Clock, rng: random.Random
     ) -> bool:
         """Release an empty block, as Calico's controllers do after a quarter of an hour."""
-        from podwire.agents.calico.parts.comparison import release_block
+        from podwire.agents.calico.tools.comparison import release_block
 
         return await release_block(etcd_endpoint, address, clock)
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
         """Show IPAM blocks, BGP sessions, the routes they bring, and a policy."""
-        from podwire.agents.calico.parts.demo import demonstrate
+        from podwire.agents.calico.tools.demo import demonstrate
 
         demonstrate(demo, cluster["nodes"], pods)
 

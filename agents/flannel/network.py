@@ -228,27 +228,27 @@ class Flannel(Network):
 
     def warm_up(self) -> None:
         """Import the modules that nodes need, and learn to read their rules."""
-        from podwire.agents.flannel.parts.node import warm_up
+        from podwire.agents.flannel.node.assembly import warm_up
 
         for pod_cidr in self.pod_cidrs:
             warm_up(pod_cidr)
         if self.network_policies:
-            import podwire.agents.flannel.parts.policies  # noqa: F401
+            import podwire.agents.flannel.node.policies  # noqa: F401
 
     def node(self, machine: Machine) -> NodeNetwork:
         """flanneld and the CNI plugins."""
         if self.network_policies:
-            from podwire.agents.flannel.parts.policies import FlannelWithPolicies
+            from podwire.agents.flannel.node.policies import FlannelWithPolicies
 
             return FlannelWithPolicies(machine)
-        from podwire.agents.flannel.parts.node import FlannelNetwork
+        from podwire.agents.flannel.node.assembly import FlannelNetwork
 
         return FlannelNetwork(machine)
 
     def control_plane(self) -> ControlPlaneNetwork:
         """Writes the network configuration to etcd."""
+        from podwire.agents.flannel.control_plane import FlannelControlPlane
         from podwire.agents.flannel.core.lease import LeaseKey
-        from podwire.agents.flannel.parts.control_plane import FlannelControlPlane
 
         reservations = [(ip, LeaseKey(each, self._subnet6(each))) for ip, each in self.reservations]
         return FlannelControlPlane(
@@ -257,13 +257,13 @@ class Flannel(Network):
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet kube-flannel-ds."""
-        from podwire.agents.flannel.parts.system_pod import system_pod
+        from podwire.agents.flannel.node.system_pod import system_pod
 
         return system_pod(self.configuration, self.iface)
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Release the node's lease, which would otherwise keep its routes for up to 24 hours."""
-        from podwire.agents.flannel.parts.control_plane import release_leases
+        from podwire.agents.flannel.control_plane import release_leases
 
         await release_leases(etcd, ip)
 
@@ -271,13 +271,13 @@ class Flannel(Network):
         self, etcd_endpoint: str, address: str, clock: Clock, rng: random.Random
     ) -> bool:
         """Delete the lease of a dead node; one that lives would take it again."""
-        from podwire.agents.flannel.parts.control_plane import delete_lease
+        from podwire.agents.flannel.control_plane import delete_lease
 
         return await delete_lease(etcd_endpoint, address)
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
         """Show routes and leases."""
-        from podwire.agents.flannel.parts.demo import demonstrate
+        from podwire.agents.flannel.tools.demo import demonstrate
 
         demonstrate(demo, cluster)

@@ -141,11 +141,11 @@ class Gossip(Network):
 
     def warm_up(self) -> None:
         """Import the modules of nodes; those for encryption take as long as all others."""
-        importlib.import_module(".parts.node", __package__)
+        importlib.import_module(".node.assembly", __package__)
         if self.pod_cidr6 is not None:
-            importlib.import_module(".parts.vxlan_tunnel", __package__)
+            importlib.import_module(".node.vxlan_tunnel", __package__)
         if self.encryption is not False:
-            importlib.import_module(".parts.keys", __package__)
+            importlib.import_module(".node.keys", __package__)
 
     def repeats_s(self, nodes: int) -> float:
         """Members compare all they know, less often in a larger cluster."""
@@ -153,7 +153,7 @@ class Gossip(Network):
 
     def node(self, machine: Machine) -> NodeNetwork:
         """The member on one node, its routes and its pods."""
-        from podwire.agents.gossip.parts.node import GossipNode
+        from podwire.agents.gossip.node.assembly import GossipNode
 
         return GossipNode(self, machine)
 

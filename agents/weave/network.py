@@ -126,29 +126,29 @@ class Weave(Network):
 
     def warm_up(self) -> None:
         """Import the modules of nodes."""
-        importlib.import_module(".parts.node", __package__)
+        importlib.import_module(".node.assembly", __package__)
 
     def node(self, machine: Machine) -> NodeNetwork:
         """The peer on one node, its addresses and its pods."""
-        from podwire.agents.weave.parts.node import WeaveNode
+        from podwire.agents.weave.node.assembly import WeaveNode
 
         return WeaveNode(self, machine)
 
     def control_plane(self) -> ControlPlaneNetwork:
         """What Weave's daemons may ask the API server."""
-        from podwire.agents.weave.parts.control_plane import WeaveControlPlane
+        from podwire.agents.weave.control_plane import WeaveControlPlane
 
         return WeaveControlPlane()
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet weave-net."""
-        from podwire.agents.weave.parts.system_pod import system_pod
+        from podwire.agents.weave.node.system_pod import system_pod
 
         return system_pod()
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
         """Show the mesh, who gives which addresses, and a way round a cut link."""
-        from podwire.agents.weave.parts.demo import demonstrate
+        from podwire.agents.weave.tools.demo import demonstrate
 
         demonstrate(demo, cluster, pods)

@@ -1,1 +1,1 @@
-"""The startup of calico-node, and its tunnel addresses."""
+"""What Calico runs on a node; ``assembly.py`` puts it together."""

@@ -18,7 +18,7 @@ from podwire.agents.calico.felix.core.model import (
     State,
 )
 from podwire.agents.gossip.core.routing import PodRoute
-from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane, Tunnel
+from podwire.agents.gossip.node.dataplane import TUNNEL, Dataplane, Tunnel
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import Route
 

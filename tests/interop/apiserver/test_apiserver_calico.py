@@ -13,7 +13,7 @@ import pytest
 
 from podwire.agents.apiserver.config import StorageRoot
 from podwire.agents.apiserver.storage.etcd_store import EtcdStore
-from podwire.agents.calico.parts.control_plane import calico_admission
+from podwire.agents.calico.control_plane import calico_admission
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
 from podwire.agents.calico.store.client import ResourceClient

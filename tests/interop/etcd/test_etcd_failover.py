@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.flannel.daemon import FlannelConfig, run_flannel
+from podwire.agents.flannel.node.daemon import FlannelConfig, run_flannel
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.client import Code, EtcdClient, EtcdError, Put, channel, version

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError

@@ -22,7 +22,7 @@ from podwire.agents.gossip.core.messages import Ack, Ping, emit_message
 from podwire.agents.gossip.core.packets import parse_packet
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags
-from podwire.agents.gossip.parts.command import SERF
+from podwire.agents.gossip.node.command import SERF
 from podwire.emulator.net.addr import parse_ip
 from tests.support.loopback_block import block_of
 from tests.support.networks.gossip_daemons import HostNetwork, running_member

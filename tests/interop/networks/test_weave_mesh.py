@@ -13,8 +13,8 @@ import pytest
 from podwire.agents.weave.core.mesh.events import ConnectionEnded
 from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.settings import MeshSettings
-from podwire.agents.weave.daemon import MeshDaemon
-from podwire.agents.weave.node_addresses import NodeAddresses
+from podwire.agents.weave.node.daemon import MeshDaemon
+from podwire.agents.weave.node.node_addresses import NodeAddresses
 from tests.support.loopback_block import block_of
 from tests.support.networks.weave_go import build_peer, go_peer
 from tests.support.waiting import until

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
 from podwire.agents.calico.kubecontrollers.core.conversion import network_policy
-from podwire.agents.calico.parts.policy_rulings import rulings
 from podwire.agents.calico.resources.kinds import new_resource
+from podwire.agents.calico.tools.policy_rulings import rulings
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.agents.networkpolicy.core.model import Policy
 from podwire.agents.networkpolicy.core.rulings import ruling_of

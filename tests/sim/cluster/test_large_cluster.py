@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.agents.flannel.control_plane import SUBNETS
 from podwire.agents.flannel.core.lease import (
     LeaseAttrs,
     format_key,
@@ -15,7 +16,6 @@ from podwire.agents.flannel.core.lease import (
     parse_key,
 )
 from podwire.agents.flannel.network import Flannel
-from podwire.agents.flannel.parts.control_plane import SUBNETS
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.plan import ETCD_HOST
 from podwire.emulator.cluster.virtual.simulated import FIRST_NODE, start_nodes

@@ -13,7 +13,7 @@ import pytest
 
 import podwire
 from podwire.agents.gossip.core.messages import Alive, emit_message
-from podwire.agents.gossip.daemon import STREAM_TIMEOUT_S
+from podwire.agents.gossip.node.daemon import STREAM_TIMEOUT_S
 from podwire.emulator.net.addr import format_ip, parse_ip
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, sh
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.flannel.core.lease import parse_value
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
-from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.sim.world import World, simulate

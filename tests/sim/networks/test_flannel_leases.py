@@ -12,8 +12,8 @@ import pytest
 
 from podwire.agents.flannel.core.lease import LeaseAttrs, format_key, parse_key
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
-from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
-from podwire.agents.flannel.registry import LeaseRegistry
+from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.flannel.node.registry import LeaseRegistry
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.world import World, simulate

@@ -11,7 +11,7 @@ import pytest
 
 from podwire.agents.flannel.core.lease import format_key
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
-from podwire.agents.flannel.daemon import FlannelConfig, run_flannel
+from podwire.agents.flannel.node.daemon import FlannelConfig, run_flannel
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.iptables import IptablesProxier

@@ -18,7 +18,7 @@ from podwire.agents.gossip.core.routing import PodRoutes
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.subnets import SubnetPlan, known_subnets
 from podwire.agents.gossip.core.tags import NodeTags
-from podwire.agents.gossip.parts.subnets import OwnSubnets
+from podwire.agents.gossip.node.subnets import OwnSubnets
 from podwire.emulator.net.addr import Prefix
 from tests.support.effort import examples
 from tests.support.networks.gossip_members import GossipWorld, Host

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.weave.core.mesh.announcer import DENSE
 from podwire.agents.weave.core.mesh.settings import MeshSettings
 from podwire.agents.weave.core.mesh.sleeve import SIZE_ARRIVES, SleeveLink
-from podwire.agents.weave.node_addresses import NodeAddresses
+from podwire.agents.weave.node.node_addresses import NodeAddresses
 from tests.support.networks import weave_peers
 from tests.support.networks.weave_peers import MeshWorld, number_of
 

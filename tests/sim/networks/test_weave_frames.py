@@ -9,8 +9,8 @@ import pytest
 
 from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.settings import MeshSettings
-from podwire.agents.weave.daemon import MeshDaemon
-from podwire.agents.weave.node_addresses import NodeAddresses
+from podwire.agents.weave.node.daemon import MeshDaemon
+from podwire.agents.weave.node.node_addresses import NodeAddresses
 from podwire.emulator.net.addr import Prefix, format_mac, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.world import World, simulate

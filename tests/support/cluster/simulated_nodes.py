@@ -9,13 +9,13 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.flannel.control_plane import SUBNETS
 from podwire.agents.flannel.core.lease import (
     LeaseAttrs,
     format_key,
     format_value,
     format_vxlan_data,
 )
-from podwire.agents.flannel.parts.control_plane import SUBNETS
 from podwire.agents.node.underlay_map import PREFIX, UnderlayEntry
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
 from podwire.etcd.client import EtcdClient, Put

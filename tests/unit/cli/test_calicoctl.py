@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.calico.parts import calicoctl
+from podwire.agents.calico.tools import calicoctl
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import yaml
 
+from podwire.agents.calico.control_plane import cluster_policy_admission
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
-from podwire.agents.calico.parts.control_plane import cluster_policy_admission
 from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.kube.cluster_policy.kinds import ADMIN, BASELINE, CLUSTER
 from podwire.emulator.kube.cluster_policy.validation import errors, omissions, unenforced

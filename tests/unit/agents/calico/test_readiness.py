@@ -7,7 +7,7 @@ import contextlib
 from types import SimpleNamespace
 
 from podwire.agents.bird.core.states import State
-from podwire.agents.calico.parts.readiness import PEERS_TIMEOUT_S, until_established
+from podwire.agents.calico.node.readiness import PEERS_TIMEOUT_S, until_established
 from podwire.emulator.net.sim.loop import SimLoop
 
 STEP_S = PEERS_TIMEOUT_S - 1

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from podwire.agents.flannel.core.iface_options import parse_options
-from podwire.agents.flannel.parts.interface import choose
+from podwire.agents.flannel.node.interface import choose
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from podwire.agents.flannel.core.lease import LeaseAttrs, format_value
-from podwire.agents.flannel.registry import LeaseRegistry
+from podwire.agents.flannel.node.registry import LeaseRegistry
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.eras import ERAS
 

@@ -14,8 +14,8 @@ from podwire.agents.flannel.core.config import NetworkConfig, parse_network_conf
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
 from podwire.agents.flannel.core.rules import masquerade_rules
 from podwire.agents.flannel.core.view import LeaseView
-from podwire.agents.flannel.kernel_sync import LeaseProgrammer
-from podwire.agents.flannel.netlink import FlannelKernel
+from podwire.agents.flannel.node.kernel_sync import LeaseProgrammer
+from podwire.agents.flannel.node.netlink import FlannelKernel
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.operations import executed_lines

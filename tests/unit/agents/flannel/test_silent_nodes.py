@@ -7,8 +7,8 @@ import logging
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
+from podwire.agents.flannel.control_plane import SUBNETS, FlannelControlPlane
 from podwire.agents.flannel.core.lease import LeaseAttrs, format_value
-from podwire.agents.flannel.parts.control_plane import SUBNETS, FlannelControlPlane
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.core.access import NO_ACCESS
 from tests.support.etcd.etcd_servers import memory_etcd, role_env

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
-from podwire.agents.flannel.parts.system_pod import read_ip_masq, read_networks
+from podwire.agents.flannel.node.system_pod import read_ip_masq, read_networks
 from podwire.emulator.net.addr import Prefix
 
 USUAL = Prefix.parse("10.2.0.0/16")

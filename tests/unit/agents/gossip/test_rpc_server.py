@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from podwire.agents.gossip.core.events import UserEventReceived
-from podwire.agents.gossip.rpc_server import MAX_UNREAD, RpcServer
+from podwire.agents.gossip.node.rpc_server import MAX_UNREAD, RpcServer
 from podwire.emulator.base.clock import Clock
 from podwire.emulator.host.role import RoleEnv
 

@@ -12,8 +12,8 @@ import pytest
 
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
-from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
-from podwire.agents.gossip.parts.keys import KeyFile, generated_key
+from podwire.agents.gossip.node.go_flags import FlagError, parse_flags
+from podwire.agents.gossip.node.keys import KeyFile, generated_key
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 

@@ -10,7 +10,7 @@ import pytest
 
 from podwire.agents.networkpolicy.core.policies import Pod, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
-from podwire.agents.weave.parts.policies import LAYOUT
+from podwire.agents.weave.node.policies import LAYOUT
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.ip.fib import Route

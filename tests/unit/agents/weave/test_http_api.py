@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
-from podwire.agents.weave.addresses import Addresses
 from podwire.agents.weave.core.channel import MeshError
-from podwire.agents.weave.http_api import make_app
+from podwire.agents.weave.node.addresses import Addresses
+from podwire.agents.weave.node.http_api import make_app
 from tests.support.networks.weave_addresses import Mesh, Node
 from tests.unit.agents.weave.test_status import REPORT
 

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.agents.bird.ctl.client import client_command
-from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
-from podwire.agents.calico.parts.system_pod import probe_commands
-from podwire.agents.gossip.parts.command import SERF
+from podwire.agents.calico.node.command import calicoctl_command
+from podwire.agents.calico.node.system_pod import probe_commands
+from podwire.agents.gossip.node.command import SERF
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.units.commands import unit_commands
 from podwire.agents.node.units.unit import Unit
-from podwire.agents.weave.parts.command import weave_command
+from podwire.agents.weave.node.command import weave_command
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.sim.loop import SimLoop

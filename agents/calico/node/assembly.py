@@ -1,0 +1,491 @@
+"""A node of a Calico network: what runs in the calico-node pod, and its CNI plugin.
+
+startup creates the resources of the cluster and the node; the tunnel address is assigned before any
+pod's; felix programs the kernel; confd computes the configuration of the BGP speaker (``bird``),
+which exchanges routes to the IPAM blocks with the other nodes over TCP on the host's loopback.
+felix, confd and bird each run once for every IP family of the cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import functools
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.bird.core.config import CALICO_TIMERS
+from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
+from podwire.agents.bird.families import merged, run_each
+from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
+from podwire.agents.calico.cni.plugin import CalicoCni
+from podwire.agents.calico.confd.daemon import ConfdConfig, prefixes_of, run_confd
+from podwire.agents.calico.felix.core.compute import compute
+from podwire.agents.calico.felix.core.model import Pool, State
+from podwire.agents.calico.felix.core.state_reader import PREFIXES as FELIX_PREFIXES
+from podwire.agents.calico.felix.core.state_reader import prefixes_alone
+from podwire.agents.calico.felix.core.tables import full_text
+from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
+from podwire.agents.calico.ipam.core.model import IpamConfig
+from podwire.agents.calico.ipam.ipam import Ipam
+from podwire.agents.calico.network import bird_ctl
+from podwire.agents.calico.node.bird import NodeBird, bfd_options
+from podwire.agents.calico.node.command import calicoctl_command
+from podwire.agents.calico.node.startup import NodeFacts, start_node
+from podwire.agents.calico.node.tunnel import TunnelAddresses
+from podwire.agents.calico.resources.annotations import reported_annotations
+from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
+from podwire.agents.calico.resources.kinds import new_resource, resource_key
+from podwire.agents.calico.store.client import ResourceClient
+from podwire.agents.calico.store.datastore import EtcdDatastore
+from podwire.agents.calico.store.mirror import Mirror
+from podwire.agents.kubelet.core.node import node_labels
+from podwire.agents.pod_network import NodeNetwork
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import NAMESPACES, PODS
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import BIRD, FELIX
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
+from podwire.emulator.net.topology import Address
+from podwire.etcd.client import EtcdError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from podwire.agents.calico.cni.core.conf import PodLike
+    from podwire.agents.calico.felix.core.apply import Dataplane
+    from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.node.inspector import Inspector
+    from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
+    from podwire.agents.pod_network.protocol import ProtocolReport
+    from podwire.emulator.host.control.reasons import Question, Reason
+    from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.userland.shell.context import Command
+
+# Between attempts of calico-node's startup while etcd fails.
+RETRY_S: Final = 0.2
+# Concurrent requests to the API server, for the Namespaces and annotations of new pods.
+MAX_REQUESTS: Final = 2
+# Calico's timers, but connect immediately: a node listens before the others learn of it.
+TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
+
+
+def warm_up(network: Calico) -> None:
+    """Compute what is the same on every node, once in the process that they are forked from."""
+    for first in network.pools:
+        pool = Pool(first.cidr, first.ipip_mode, first.vxlan_mode, first.nat_outgoing)
+        state = State("node", pools=(pool,), version=pool.cidr.version)
+        learn_rules(full_text(compute(state).tables), version=state.version)
+
+
+class CalicoNetwork(NodeNetwork):
+    """See ``NodeNetwork``."""
+
+    daemons = ("calico-felix", "confd", "bird")
+    network_up = ("CalicoIsUp", "Calico is running on this node")
+
+    def __init__(self, network: Calico, machine: Machine) -> None:
+        config, env, kernel = machine.config, machine.env, machine.kernel
+        self._config = config
+        self._settings = network
+        self._families = families = tuple(sorted(network.ip_families))
+        self._env = env
+        self._machine = machine
+        self._datastore = EtcdDatastore(machine.etcd)
+        self._programmed = asyncio.Event()
+        # Also set if a fault keeps felix from starting.
+        self._felix_settled = asyncio.Event()
+        self._ipam = Ipam(self._datastore, env.clock)
+        self._resources = ResourceClient(self._datastore, env.clock, env.rng)
+        self._client = RestClient(
+            config.kubeconfig,
+            rng=env.rng,
+            user_agent="calico-node",
+            max_inflight=MAX_REQUESTS,
+            notices=env.server(API_SERVER),
+            network=machine.servers,
+        )
+        self._tunnel_mtu = 0
+        # The address of Calico's Node, its interface, and the log line that explains the choice.
+        self._address = Address(config.ip, config.network.length)
+        self._nic, self._detection = machine.nic, ""
+        self._address_detected = asyncio.Event()
+        try:
+            self._detect_address(network.autodetection)
+        except UsageError as error:
+            raise UsageError(f"network.ipAutodetectionMethod: {config.name}: {error}") from None
+        self._missing_passwords: dict[int, list[str]] = {}
+        # Of the last felix that has programmed the kernel, by IP version.
+        self._dataplanes: dict[int, Dataplane] = {}
+        self.plugin = self._cni = CalicoCni(
+            kernel,
+            config.root,
+            config.kubernetes_name,
+            datastore=self._datastore,
+            ipam=self._ipam,
+            resources=self._resources,
+            clock=env.clock,
+            log=env.child("cni").log,
+            namespace_of=self._namespace,
+            annotate=self._annotate if config.era.calico_annotates_pods else None,
+            programmed=self._programmed.is_set,
+            mtu=self._default_mtu(),
+            derived_mtu=self._derived_mtu,
+            families=network.ip_families,
+        )
+        self._birds = {each: NodeBird(network, machine, each) for each in sorted({4, *families})}
+        if 4 not in families:
+            # As upstream, bird runs without IPv4 too, and has no peers.
+            self._birds[4].configured.set()
+        self.connected = self._has_peers = asyncio.Event()
+        self.peers_with_routers = network.as_per_rack
+        calicoctl = calicoctl_command(
+            self._datastore, env.clock, env.rng, config.control_socket, families
+        )
+        self.commands = {**self._bird_commands(), "calicoctl": calicoctl}
+        self._node_key = resource_key("Node", config.kubernetes_name)
+        # One copy of the datastore for all daemons of this node.
+        prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name, families))
+        self._mirror = Mirror(self._datastore, prefixes, None, env.log)
+        self._mirror.subscribe((self._node_key,), self._node_changed)
+
+    def _bird_commands(self) -> dict[str, Command]:
+        socket, socket6 = (bird_ctl(self._config.control_socket, each) for each in (4, 6))
+        birdc = client_command(socket, SOCKETS, dict.fromkeys(SOCKETS6, socket6))
+        commands = {"birdc": birdc, "birdcl": birdc}
+        if 6 in self._families:
+            birdc6 = client_command(socket6, SOCKETS6, dict.fromkeys(SOCKETS, socket))
+            commands |= {"birdc6": birdc6, "birdcl6": birdc6}
+        return commands
+
+    def _default_mtu(self) -> int:
+        """The MTU in the CNI configuration unless ``veth_mtu`` sets one; 0 is automatic."""
+        return (
+            0
+            if self._config.era.calico_detects_mtu or self._config.topology.is_routed
+            else DEFAULT_MTU
+        )
+
+    def _derived_mtu(self) -> int:
+        """The smallest MTU of felix's tunnels and of the node's interface."""
+        planes = (each.programmed for each in self._dataplanes.values() if each.programmed)
+        tunnels = (tunnel.mtu for each in planes for tunnel in each.network.tunnels)
+        return min((self._machine.kernel.root.device(self._nic).mtu, *tunnels))
+
+    def _address6(self) -> Address:
+        """The node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
+        assert self._config.network6 is not None
+        return Address(self._config.ip6, self._config.network6.length)
+
+    def _detect_address(self, method: str) -> None:
+        """Select the node's address; raises UsageError."""
+        if method or self._detection or self._config.topology.is_routed:
+            self._address, self._nic, self._detection = self._detect(method)
+
+    def _detect(self, method: str) -> tuple[Address, str, str]:
+        """Return the address that a method selects, its interface and the log line."""
+        from podwire.agents.calico.node.autodetection import detect, parse_method
+
+        config, ns = self._config, self._machine.kernel.root
+
+        def source_for(ip: int) -> int | None:
+            route = ns.route_output(ip)
+            return ns.preferred_source(route, ip) if route is not None and route.dev else None
+
+        internal_ip = config.machine.loopback or config.ip
+        found, line = detect(parse_method(method), ns.addrs(), internal_ip, source_for)
+        nic = self._machine.nic if found.dev == "lo" else found.dev
+        return Address(found.ip, found.length), nic, line
+
+    async def run(self, daemon_env: DaemonEnv) -> None:
+        """Run calico-node until cancelled."""
+        with contextlib.ExitStack() as stack:
+            for bird in self._birds.values():
+                stack.callback(bird.close)
+            await self._run(daemon_env)
+
+    async def _run(self, daemon_env: DaemonEnv) -> None:
+        async with self._client, asyncio.TaskGroup() as group:
+            tunnels = TunnelAddresses(
+                self._config.kubernetes_name,
+                self._datastore,
+                self._ipam,
+                self._resources,
+                self._env.child("calico-tunnel").log,
+                families=self._families,
+            )
+            await self._start(tunnels)
+            group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
+            if self._config.system_pods:
+                group.create_task(self._follow_address(tunnels), name="calico.address")
+            group.create_task(self._run_felix(daemon_env), name="calico.felix")
+            if self._env.gathers:
+                # Pods can start with felix alone.  Neighbours wait in the backlog of bird's socket.
+                await self._mirror.read(prefixes_alone(self._config.kubernetes_name))
+                for name in ("confd", "bird"):
+                    daemon_env(name).ready(f"{name} is waiting for the other nodes")
+            async with self._machine.reading_nodes():
+                await self._mirror.read()
+                group.create_task(self._mirror.run(has_read=True), name="calico.mirror")
+                group.create_task(self._run_confd(daemon_env), name="calico.confd")
+                group.create_task(self._run_bird(daemon_env), name="calico.bird")
+                for bird in self._birds.values():
+                    await bird.configured.wait()
+
+    async def _follow_address(self, tunnels: TunnelAddresses) -> None:
+        """Update the Node when a new container has selected another address."""
+        while True:
+            await self._address_detected.wait()
+            self._address_detected.clear()
+            try:
+                await self._start(tunnels)
+            except UsageError as error:  # another node has the address
+                self._machine.unit_env(FELIX, self._env).log.error("%s", error)
+
+    async def _start(self, tunnels: TunnelAddresses) -> None:
+        """Create the resources that everything else needs; retries until etcd is available."""
+        config, settings = self._config, self._settings
+        facts = NodeFacts(
+            config.kubernetes_name,
+            str(self._address) if 4 in self._families else "",
+            labels=node_labels(config.kubernetes_name, config.labels),
+            pool_cidr=str(settings.pod_cidr) if 4 in self._families else "",
+            block_size=settings.block_size,
+            ipip=settings.ipip_mode,
+            vxlan=settings.vxlan_mode,
+            nat_outgoing=settings.nat_outgoing,
+            ipv6=str(self._address6()) if 6 in self._families else "",
+            pool6=settings.pools[-1] if 6 in self._families else None,
+            as_number=config.machine.asn if settings.as_per_rack else None,
+            initial=self._initial_resources,
+        )
+        while True:
+            try:
+                await start_node(
+                    facts, self._resources, self._ipam, self._env.rng, self._config.root
+                )
+                if limit := settings.max_blocks:
+                    await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
+                await tunnels.reconcile()
+                await self._ensure_bgp_configuration()
+            except (DatastoreError, EtcdError, OSError) as error:
+                self._env.log.log(level_of(error), "calico-node cannot start yet: %s", error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    def _initial_resources(self) -> Iterator[Resource]:
+        if reserved := self._settings.reserved:
+            yield new_resource("IPReservation", "cluster-file", {"reservedCIDRs": list(reserved)})
+        if self._settings.as_per_rack:
+            from podwire.agents.calico.node.racks import initial_resources
+
+            yield from initial_resources(self._config, self._settings)
+
+    async def _ensure_bgp_configuration(self) -> None:
+        """Create the default BGPConfiguration if the settings need one and none exists."""
+        if not self._settings.as_per_rack and (spec := self._settings.bgp_configuration):
+            with contextlib.suppress(AlreadyExistsError):
+                await self._resources.create(new_resource("BGPConfiguration", "default", spec))
+
+    async def _run_felix(self, daemon_env: DaemonEnv) -> None:
+        machine = self._machine
+        felix = FelixConfig(
+            self._config.kubernetes_name,
+            vxlan_source_ports=machine.vxlan_source_ports,
+            on_programmed=self._set_dataplane,
+        )
+        env = daemon_env("calico-felix")
+
+        def ready(info: str) -> None:
+            # bird starts after this, as its routes through a tunnel need the tunnel device.
+            self._felix_settled.set()
+            env.on_ready(info)
+
+        def programmed(info: str) -> None:
+            self._programmed.set()
+            ready(info)
+
+        async def run(supervised: RoleEnv) -> None:
+            own = dataclasses.replace(supervised, on_ready=programmed)
+            if self._detection:
+                own.log.info("%s", self._detection)
+            current = dataclasses.replace(felix, nic=self._nic, tunnel_mtu=self._tunnel_mtu)
+
+            async def run_one(version: int, env: RoleEnv) -> None:
+                config = dataclasses.replace(current, version=version)
+                await run_felix(config, env, machine.kernel, self._datastore, self._mirror)
+
+            await run_each(self._families, own, run_one)
+
+        await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
+
+    async def _run_confd(self, daemon_env: DaemonEnv) -> None:
+        async def run(version: int, env: RoleEnv) -> None:
+            confd = ConfdConfig(
+                self._config.kubernetes_name,
+                self._config.root,
+                router_id="" if version == 4 else format_ip(self._address.ip),
+                timers=TIMERS,
+                bfd=bfd_options(self._settings),
+                on_missing_passwords=lambda why: self._missing_passwords.update({version: why}),
+                version=version,
+            )
+            configure = self._birds[version].configure
+            await run_confd(confd, env, self._datastore, self._client, configure, self._mirror)
+
+        await run_each(self._families, daemon_env("confd"), run)
+
+    async def _run_bird(self, daemon_env: DaemonEnv) -> None:
+        await self._felix_settled.wait()
+        env, birds = daemon_env("bird"), self._birds
+
+        def ready(info: str) -> None:
+            self._has_peers.set()  # also if a fault keeps it from starting
+            env.on_ready(info)
+
+        async def run(supervised: RoleEnv) -> None:
+            await run_each(birds, supervised, lambda version, env: birds[version].run(env))
+
+        def prepare_kill() -> None:
+            for bird in birds.values():
+                bird.prepare_kill()
+
+        own = dataclasses.replace(env, on_ready=ready)
+        await self._machine.supervise(BIRD, own, run, prepare_kill)
+
+    def _node_changed(self, keys: tuple[str, ...]) -> None:
+        if self._node_key in keys and self._programmed.is_set():
+            self._machine.annotations_changed()
+
+    def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
+        """Detect the address again; like upstream, keep it if the method finds none."""
+        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.node.system_pod import AUTODETECTION
+
+        method, before = env.get(AUTODETECTION, ""), self._address
+        parse_method(method)
+        try:
+            self._detect_address(method)
+        except UsageError as error:
+            self._detection = (
+                f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
+            )
+        if self._address != before:
+            self._address_detected.set()
+
+    def _veth_mtu(self, data: Mapping[str, str]) -> int:
+        from podwire.agents.calico.node.system_pod import read_mtu
+
+        return read_mtu(data, self._families)
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Apply ``veth_mtu`` to the tunnels and to new pods."""
+        self._tunnel_mtu = self._veth_mtu(data)
+        self._cni.install(self._tunnel_mtu or self._default_mtu())
+        return ()
+
+    def check_pod(
+        self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
+    ) -> Sequence[Misconfiguration]:
+        """See ``NodeNetwork.check_pod``."""
+        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.node.misconfigurations import wrong_interface_of
+        from podwire.agents.calico.node.system_pod import AUTODETECTION
+
+        self._veth_mtu(data)
+        method, address = env.get(AUTODETECTION, ""), self._address
+        parse_method(method)
+        with contextlib.suppress(UsageError):
+            address = self._detect(method)[0]
+        return [*wrong_interface_of(self._config, address.ip)]
+
+    def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
+        """The node's commands, and those of the probes."""
+        from podwire.agents.calico.node.system_pod import probe_commands
+
+        return {**self.commands, **probe_commands(unit, self._birds, self._programmed.is_set)}
+
+    def annotations(self) -> Mapping[str, str]:
+        """The addresses of Calico's Node, from when pods can start: one write reports both."""
+        node = self._mirror.items.get(self._node_key)
+        if node is None or not self._programmed.is_set() or not isinstance(node.value, dict):
+            return {}
+        return reported_annotations(node.value)
+
+    @functools.cached_property
+    def _inspector(self) -> Inspector:
+        from podwire.agents.calico.node.inspector import Inspector
+
+        return Inspector(self._config, self._settings, self._mirror, self._birds)
+
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """The settings in Calico's resources that cannot work on this node."""
+        inspector = self._inspector
+        return [
+            *(self._unworkable() or inspector.of_sessions()),
+            *inspector.of_pod(self._cni.refusal),
+        ]
+
+    def _unworkable(self) -> list[Misconfiguration]:
+        from podwire.agents.calico.node.misconfigurations import misconfigurations
+
+        items = self._mirror.items
+        missing = sorted({why for each in self._missing_passwords.values() for why in each})
+        detected = [self._address if each == 4 else self._address6() for each in self._families]
+        return list(misconfigurations(self._config, self._settings, items, missing, detected))
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """The protocols that birdc has disabled, and the fields that keep packets from arriving."""
+        for bird in self._birds.values():
+            yield from bird.reasons(question, self._config.name)
+        if not self._unworkable():
+            yield from self._inspector.of_traffic(question)
+
+    def _set_dataplane(self, dataplane: Dataplane) -> None:
+        self._dataplanes[dataplane.version] = dataplane
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """Report the sessions of the cluster's lowest IP version."""
+        from podwire.agents.calico.node.protocol import BgpWatcher
+
+        BgpWatcher(report, self._birds[min(self._config.families)])
+
+    def wants(self) -> Sequence[Wants]:
+        """Those of felix and bird."""
+        from podwire.agents.calico.node.wants import felix_wants, name_peers
+
+        bird = merged([each.wants(BIRD) for each in self._birds.values()])
+        name_peers(bird.sessions, self._config, self._mirror.items)
+        felix = [
+            felix_wants(each.programmed, self._machine.kernel.root.devices)
+            for _, each in sorted(self._dataplanes.items())
+            if each.programmed is not None
+        ]
+        return [merged(felix), bird] if felix else [bird]
+
+    def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
+        """See ``NodeBird.peers_changed``."""
+        for bird in self._birds.values():
+            bird.peers_changed(up, gone)
+
+    # -- pods --------------------------------------------------------------------------------------
+
+    async def _namespace(self, name: str) -> dict[str, Any]:
+        return dict(await self._client.get(NAMESPACES, "", name))
+
+    async def _annotate(self, pod: PodLike, annotations: dict[str, str]) -> None:
+        try:
+            await self._client.patch(
+                PODS, pod.namespace, pod.name, {"metadata": {"annotations": annotations}}
+            )
+        except (ApiError, ApiUnreachableError) as error:
+            # The pod has its network; the annotations are only informative.
+            self._env.log.warning("cannot annotate pod %s/%s: %s", pod.namespace, pod.name, error)

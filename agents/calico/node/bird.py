@@ -1,0 +1,380 @@
+"""bird on a node: the BGP speaker with its control socket, BFD, and monitoring (BMP, MRT).
+
+After ``birdc down`` it starts again, as calico-node's supervisor (runsv) does it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.bird.core.config import BGP_PORT, BfdOptions, SpeakerConfig
+from podwire.agents.bird.core.events import PeerListChanged, SessionUp
+from podwire.agents.bird.core.net import Afi
+from podwire.agents.bird.core.speaker import Speaker
+from podwire.agents.bird.ctl.core.reply import Dialect
+from podwire.agents.bird.ctl.server import BirdControl
+from podwire.agents.bird.daemon import BirdDaemon
+from podwire.agents.bird.emulated_tcp import EmulatedTcp
+from podwire.agents.bird.wire_speaker import WireSpeaker
+from podwire.agents.calico.network import bird_ctl
+from podwire.agents.calico.node.readiness import until_established
+from podwire.agents.calico.resources.net import bird_name
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.net.addr import format_ip, parse_address
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable
+
+    from podwire.agents.bird.bfd_sessions import BfdSessions
+    from podwire.agents.bird.core.config import BgpConfig
+    from podwire.agents.bird.core.events import Event, MessageTap
+    from podwire.agents.bird.core.states import State
+    from podwire.agents.bird.observers import BmpClient, MrtLog
+    from podwire.agents.calico.network import Calico
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network import Machine
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net import topology
+
+_LOOPBACK: Final = 127
+# How long a connection from an unknown neighbour is kept until the configuration contains it: a few
+# times the longest pause of confd.
+UNKNOWN_PEER_TIMEOUT_S: Final = 5.0
+# Before bird starts again after `birdc down`, as runsv waits.
+RESPAWN_S: Final = 1.0
+# The file that ``mrtMessages`` writes, below the node's "/".
+MRT_FILE: Final = "var/log/calico/{}/messages.mrt"
+
+
+def bfd_options(settings: Calico) -> BfdOptions | None:
+    """Return the BFD options of every session; None without BFD."""
+    if (bfd := settings.bfd) is None:
+        return None
+    interval_s = bfd.interval_s
+    return BfdOptions(interval_s, interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful)
+
+
+def link_address(machine: topology.Machine, neighbor: int) -> int:
+    """Return a machine's address on the link of a neighbor; 0 if they share none."""
+    addresses = (each for nic in machine.interfaces for each in nic.addresses)
+    return next((each.ip for each in addresses if neighbor in each.subnet), 0)
+
+
+class NodeBird(WireSpeaker):
+    """Keeps bird or bird6 running; neighbours are identified by their emulated addresses.
+
+    Unlike its base class, it uses the host's sockets for sessions between nodes where it can.
+    """
+
+    def __init__(self, settings: Calico, machine: Machine, version: int = 4) -> None:
+        super().__init__(
+            machine.sockets,
+            SpeakerConfig(machine.config.ip, afi=Afi.of_version(version)),
+            namespace=machine.kernel.root,
+            name_of=lambda ip: self._names.get(ip, ""),
+        )
+        self._name = bird_name(version)
+        self._node = machine.config
+        self._settings = settings
+        # All sessions with other machines then cross the emulated links.
+        self._is_routed = machine.config.topology.is_routed
+        self._links = machine.links
+        self._guard = machine.env.guard
+        self._log = machine.env.log
+        self._has_warned = False
+        if machine.links is not None:
+            machine.links.on_change.append(self._links_changed)
+        self.configured = asyncio.Event()
+        # Set with every configuration, as the port to listen on may have changed.
+        self._reconfigured = asyncio.Event()
+        self._established = asyncio.Event()
+        # Opened before other nodes know of this one, and passed to the first run of bird.
+        self._listener: socket.socket | None = self._listen()
+        self._by_ip: dict[int, tuple[str, int]] = {}
+        self._emulated = EmulatedTcp(machine.sockets, self._is_emulated, version=version)
+        # Links are known by the nodes' IPv4 addresses.
+        self._ipv4_of: dict[int, int] = {}
+        self._by_host: dict[str, int] = {}
+        self._names: dict[int, str] = {}
+        if self._is_routed:
+            self._names = {ip: each.name for ip, each in machine.config.topology.by_address.items()}
+        self._has_run = False
+        # Of the current run; None between runs.
+        self._control: BirdControl | None = None
+        self._bmp: BmpClient | None = None
+        self._mrt: MrtLog | None = None
+        # For the map's viewers; ``update_tap`` applies a change.
+        self.watchers: list[MessageTap] = []
+
+    def close(self) -> None:
+        """Close the listening socket if bird never ran."""
+        if self._listener is not None:
+            self._listener.close()
+        self._emulated.close()
+
+    def _host_port(self, port: int) -> int:
+        """The host's sockets are IPv4, so bird6 uses the port after bird's."""
+        return port if self.version == 4 else port % 65535 + 1
+
+    def _listen(self) -> socket.socket:
+        """Open BGP's socket: from now on the neighbours' connections wait in its backlog."""
+        host, port = self._node.host, self._host_port(self._settings.bgp_port)
+        try:
+            return listen_tcp(host, port, guard=self._guard, what="BGP")
+        except OSError as error:
+            raise UsageError(f"{self._name} cannot listen on {host}:{port}: {error}") from None
+
+    def configure(self, config: SpeakerConfig) -> None:
+        """Take the configuration that confd computed."""
+        if self._is_routed:
+            config = dataclasses.replace(config, bgp=tuple(map(self._with_source, config.bgp)))
+            self._warn_of_host_sessions(config)
+        self.configured.set()
+        self._reconfigured.set()
+        super().configure(config)
+
+    def _warn_of_host_sessions(self, config: SpeakerConfig) -> None:
+        protected = (each for each in config.bgp if each.password or each.ttl_security)
+        if not self._has_warned and any(each.neighbor >> 24 != _LOOPBACK for each in protected):
+            self._has_warned = True
+            self._log.warning(
+                "BGP passwords and TTL security are not emulated on links: such sessions bypass "
+                "the links between nodes, and cannot be established with routers"
+            )
+
+    def _with_source(self, session: BgpConfig) -> BgpConfig:
+        """For ``sourceAddress: None``, use the node's address on the neighbor's link."""
+        source = link_address(self._node.machine, session.neighbor)
+        if session.source_address or not source:
+            return session
+        return dataclasses.replace(session, source_address=source, bfd=bfd_options(self._settings))
+
+    def _apply(self, daemon: BirdDaemon) -> None:
+        assert self._control is not None
+        self._control.configure(self.config)
+
+    async def run(self, env: RoleEnv) -> None:
+        """Run until cancelled, from the first configuration on."""
+        await self.configured.wait()
+        while True:
+            try:
+                self._start_observers(env)
+                await super().run(env)
+            finally:
+                if self._mrt is not None:
+                    self._mrt.close()
+                self._control = self._bmp = self._mrt = None
+            await asyncio.sleep(RESPAWN_S)
+
+    def sessions(self) -> dict[str, State] | None:
+        """Return the state of each enabled session by neighbour; None if bird does not run."""
+        if self._daemon is None:
+            return None
+        peers = (each for each in self._daemon.speaker.peers.values() if not each.config.disabled)
+        return {format_ip(peer.config.neighbor): peer.state for peer in peers}
+
+    def _make_speaker(self, env: RoleEnv, now: float) -> Speaker:
+        recover, self._has_run = self._has_run, True
+        return Speaker(
+            self.config, env.rng, now=now, kernel=self._port, tap=self._tap(), recover=recover
+        )
+
+    def _make_daemon(
+        self, env: RoleEnv, speaker: Speaker, on_event: Callable[[Event], None]
+    ) -> BirdDaemon:
+        """Raises UsageError if the port is in use."""
+        listener, self._listener = self._listener or self._listen(), None
+        return BirdDaemon(
+            speaker,
+            env.log,
+            listen=listener,
+            resolve=self._resolve,
+            name_of=self._neighbor_at,
+            local_host=self._node.host,
+            on_event=on_event,
+            patience_s=UNKNOWN_PEER_TIMEOUT_S,
+            # A node whose underlay entry is not read yet, or has expired while it was starved.
+            is_expected=lambda host: host not in self._by_host and self._node.is_node(host),
+            emulated=self._emulated,
+            host_port=self._host_port,
+            gate=env.gate,
+        )
+
+    async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
+        # A node has one list of keys, so only one of its speakers writes it.
+        if self._node.port_lists is not None and self.version == min(self._node.families):
+            from podwire.agents.node.gateway.port_list import KEYS, PortList
+
+            keys = PortList(self._node.port_lists, self._node.host + KEYS, env.log)
+            daemon.on_keys = lambda by_host: keys.write([*by_host.items()])
+            keys.write([])
+        control = self._control = BirdControl(
+            daemon,
+            path=bird_ctl(self._node.control_socket, self.version),
+            config_name=f"/etc/calico/confd/config/{self._name}.cfg",
+            read_config=lambda: self.config,
+            clock=env.clock,
+            log=env.log,
+            root=self._node.root,
+            dialect=Dialect(self._settings.bird_dialect),
+            bfd_rows=self.bfd_rows,
+            guard=self._guard,
+        )
+        if self._mrt is not None:
+            self._mrt.attach(daemon.speaker)
+        async with asyncio.TaskGroup() as group:
+            tasks = [
+                group.create_task(self._wait_for_peers(env, daemon), name="calico.bgp.ready"),
+                group.create_task(self._follow_port(env, daemon), name="bird.listen"),
+                group.create_task(control.run(), name="bird.ctl"),
+            ]
+            if self._bmp is not None:
+                self._bmp.attach(daemon.speaker, daemon.ports)
+                tasks.append(group.create_task(self._bmp.run(), name="bird.bmp"))
+            await daemon.run()
+            for task in tasks:
+                task.cancel()
+
+    async def _follow_port(self, env: RoleEnv, daemon: BirdDaemon) -> None:
+        """Also listen on the configured port.  For 179, other nodes use this node's ``bgpPort``."""
+        known = (BGP_PORT, self._settings.bgp_port)
+        port = BGP_PORT
+        while True:
+            wanted = self.config.listen_port
+            if wanted != port:
+                port = wanted
+                host, real, listener = self._node.host, self._host_port(port), None
+                try:
+                    if port not in known:
+                        listener = listen_tcp(host, real, guard=self._guard, what="BGP")
+                except OSError as error:
+                    env.log.warning("%s cannot listen on %s:%s: %s", self._name, host, real, error)
+                await daemon.listen_also(listener)
+                daemon.listen_emulated(port)
+            self._reconfigured.clear()
+            await self._reconfigured.wait()
+
+    def _make_bfd(self, env: RoleEnv, speaker: Speaker) -> BfdSessions:
+        # The host has BFD's ports only once for each node.
+        if self._is_routed or self.version == 6:
+            return super()._make_bfd(env, speaker)
+        from podwire.agents.bird.bfd_daemon import BfdDaemon
+
+        return BfdDaemon(
+            self._node.host,
+            env.rng,
+            env.log,
+            resolve=self._bfd_host_of,
+            name_of=self._neighbor_at,
+            on_down=self._bfd_down,
+            guard=env.guard,
+            is_node=self._node.is_node,
+            gate=env.gate,
+            describe=self.short_name,
+        )
+
+    def _start_observers(self, env: RoleEnv) -> None:
+        """Start BMP and MRT if configured; their module is imported only then."""
+        settings = self._settings
+        if settings.bmp is not None or settings.mrt_messages:
+            from podwire.agents.bird.observers import BmpClient, MrtLog
+
+            if settings.bmp is not None:
+                self._bmp = BmpClient(settings.bmp, env.clock, env.log)
+            if settings.mrt_messages:
+                try:
+                    self._mrt = MrtLog(
+                        self._node.root / MRT_FILE.format(self._name), env.clock, env.log
+                    )
+                except OSError as error:
+                    env.log.warning("mrt: %s: %s", error.filename, error.strerror)
+
+    def update_tap(self) -> None:
+        """Give the running speaker the current ``watchers``."""
+        if self.speaker is not None:
+            self.speaker.set_tap(self._tap())
+
+    def _tap(self) -> MessageTap | None:
+        taps = [tap for tap in (self._bmp, self._mrt, *self.watchers) if tap is not None]
+        if not taps:
+            return None
+        from podwire.agents.bird.observers import Taps
+
+        return taps[0] if len(taps) == 1 else Taps(taps)
+
+    # -- events ------------------------------------------------------------------------------------
+
+    def _event(self, event: Event) -> None:
+        if isinstance(event, SessionUp | PeerListChanged):
+            self._established.set()
+        for watcher in (self._control, self._bmp, self._mrt):
+            if watcher is not None:
+                watcher.event(event)
+
+    async def _wait_for_peers(self, env: RoleEnv, daemon: BirdDaemon) -> None:
+        if pending := await until_established(daemon.speaker, self._established):
+            env.log.warning("BGP not established with %s", ", ".join(pending))
+        env.ready(f"{self._name} is listening for BGP")
+
+    # -- neighbours --------------------------------------------------------------------------------
+
+    def _resolve(self, ip: int) -> tuple[str, int] | None:
+        if ip >> 24 == _LOOPBACK:
+            return format_ip(ip), self._settings.bgp_port
+        return self._by_ip.get(ip)
+
+    def _is_emulated(self, ip: int) -> bool:
+        """True for nodes if the session's packets take the emulated network."""
+        if self._is_routed:
+            return ip >> 24 != _LOOPBACK
+        links = self._links
+        is_broken = links is not None and links.are_impaired(self._ipv4_of.get(ip, ip))
+        return ip in self._by_ip and (self._node.emulates_control or is_broken)
+
+    def _links_changed(self) -> None:
+        """Let sessions over the host's network fall silent whose links were cut."""
+        if self._daemon is None or self._links is None:
+            return
+        is_deaf_to = self._links.is_deaf_to
+        self._daemon.set_silent(
+            {host for host, ip in self._by_host.items() if is_deaf_to(self._ipv4_of.get(ip, ip))}
+        )
+
+    def _bfd_host_of(self, ip: int) -> str | None:
+        """The real address of a neighbour; None if the packet to it gets lost."""
+        found = self._resolve(ip)
+        if found is None or (self._links is not None and self._links.lose_next(ip)):
+            return None
+        return found[0]
+
+    def _neighbor_at(self, host: str) -> int | None:
+        known = self._by_host.get(host)
+        return parse_address(host) if known is None else known
+
+    def _address_of(self, entry: UnderlayEntry) -> int:
+        """A node's emulated address of this speaker's family; 0 if it has none."""
+        if self.version == 4:
+            return entry.ip_number
+        return parse_address(entry.ip6) if entry.ip6 else 0
+
+    def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
+        """Update the real addresses at which the other nodes' BGP speakers listen."""
+        for entry in gone:
+            self._by_ip.pop(ip := self._address_of(entry), None)
+            self._ipv4_of.pop(ip, None)
+            self._by_host.pop(entry.underlay, None)
+        for entry in up:
+            if not (ip := self._address_of(entry)):
+                continue
+            if self.version == 6:
+                self._ipv4_of[ip] = entry.ip_number
+            port = self._host_port(entry.bgp_port or self._settings.bgp_port)
+            self._by_ip[ip] = (entry.underlay, port)
+            self._by_host[entry.underlay] = ip
+            self._names[ip] = entry.name
+        if self._daemon is not None:
+            self._daemon.addresses_changed()

@@ -1,0 +1,147 @@
+"""The DaemonSet calico-node: its manifest, ``veth_mtu``, and the command of its probes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.bird.core.states import State
+from podwire.agents.calico.resources.net import bird_name
+from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import BIRD, FELIX
+from podwire.emulator.net.wire.ipv6 import MIN_MTU
+from podwire.emulator.userland.shell.context import Command
+from podwire.emulator.userland.shell.options import OptionError, Syntax
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping
+
+    from podwire.agents.calico.node.bird import NodeBird
+    from podwire.agents.node.units.unit import Unit
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.userland.shell.context import ShellContext
+
+CONFIG_MAP: Final = "calico-config"
+AUTODETECTION: Final = "IP_AUTODETECTION_METHOD"
+MTU_RANGE: Final = range(68, 65536)
+# For this long after BIRD's start, all sessions must be established; later one is enough.
+THRESHOLD_S: Final = 30.0
+CALICO_NODE: Final = Syntax(
+    "bird-ready bird6-ready felix-ready bird-live bird6-live felix-live shutdown",
+    missing="threshold-time felix confd startup init v show-status "
+    "allocate-tunnel-addrs monitor-addresses monitor-token status-reporter bpf best-effort",
+    most=0,
+)
+
+
+def _from_config(name: str, key: str) -> dict[str, Any]:
+    return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
+
+
+def system_pod(
+    autodetection: str = "", families: tuple[int, ...] = (4,), pool6: Prefix | None = None
+) -> SystemPod:
+    """Describe the pod; ``pool6`` is the range of the first IPv6 pool."""
+    birds = [f"-{bird_name(version)}-ready" for version in sorted(families)]
+    probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", *birds]}}
+    method = [{"name": AUTODETECTION, "value": autodetection}] if autodetection else []
+    ipv6 = {"IP6": "autodetect", "FELIX_IPV6SUPPORT": "true", "CALICO_IPV6POOL_CIDR": str(pool6)}
+    fields = {
+        "env": [
+            *method,
+            *({"name": name, "value": value} for name, value in ipv6.items() if pool6),
+            _from_config("CALICO_NETWORKING_BACKEND", "calico_backend"),
+            _from_config("FELIX_IPINIPMTU", "veth_mtu"),
+            _from_config("FELIX_VXLANMTU", "veth_mtu"),
+        ],
+        "readinessProbe": {**probe, "periodSeconds": 10, "timeoutSeconds": 10},
+    }
+    container = SystemContainer(
+        "calico-node",
+        "docker.io/calico/node:v3.28.0",
+        ("start_runit",),
+        (BIRD, FELIX),
+        fields,
+        read_variables=(AUTODETECTION,),
+    )
+    return SystemPod(
+        "calico-node",
+        {"k8s-app": "calico-node"},
+        "calico-node",
+        (container,),
+        config_map=CONFIG_MAP,
+        data={"calico_backend": "bird", "typha_service_name": "none", "veth_mtu": "0"},
+        read_keys=("veth_mtu",),
+        skipped=("upgrade-ipam", "install-cni", "mount-bpffs", "ebpf-bootstrap"),
+    )
+
+
+def read_mtu(data: Mapping[str, str], families: Collection[int]) -> int:
+    """Return the MTU of pods and tunnels (0: automatic); raises UsageError."""
+    text = data.get("veth_mtu", "0")
+    mtu = int(text) if text.isascii() and text.isdigit() and len(text) <= 5 else -1
+    if 0 < mtu < MIN_MTU and 6 in families:
+        raise UsageError(f"{CONFIG_MAP}: IPv6 needs a veth_mtu of at least {MIN_MTU}, not {mtu}")
+    if mtu and mtu not in MTU_RANGE:
+        raise UsageError(f"{CONFIG_MAP}: veth_mtu must be 0 or from 68 to 65535, not {text!r}")
+    return mtu
+
+
+def probe_commands(
+    unit: Callable[[str], Unit], birds: Mapping[int, NodeBird], is_programmed: Callable[[], bool]
+) -> dict[str, Command]:
+    """Return ``calico-node`` and its successor ``calico``, for the container's probes and hook."""
+
+    def problem(check: str, now: float) -> str:
+        if check.startswith("felix"):
+            if not unit(FELIX).gate.is_open:
+                return f"felix is not {check.partition('-')[2]}: its health port does not answer"
+            is_late = check == "felix-ready" and not is_programmed()
+            return "felix is not ready: readiness probe reporting 503" if is_late else ""
+        version = 6 if check.startswith("bird6") else 4
+        bird = birds.get(version)
+        if check.endswith("-live"):
+            is_dead = bird is None or unit(BIRD).gate.is_dead
+            return f"bird/confd is not live: {bird_name(version)} is not running" * is_dead
+        sessions = bird.sessions() if bird is not None and unit(BIRD).gate.is_open else None
+        if sessions is None:
+            reason = f"unable to connect to BIRDv{version} socket"
+            return f"BIRD is not ready: Error querying BIRD: {reason}"
+        down = [peer for peer, state in sessions.items() if state is not State.ESTABLISHED]
+        is_starting = 0 <= now - unit(BIRD).since < THRESHOLD_S
+        if down and (len(down) == len(sessions) or is_starting):
+            return f"BIRD is not ready: BGP not established with {','.join(down)}"
+        return ""
+
+    async def run(ctx: ShellContext, argv: list[str]) -> int:
+        # Go's flags have one dash or two.
+        words = [f"-{word}" if word[:1] == "-" and word[:2] != "--" else word for word in argv]
+        checks = sorted(CALICO_NODE.parse(words).flags, reverse=True)
+        if checks == ["shutdown"]:
+            ctx.err("calico/node: nothing to do: the daemons stop with their container\n")
+            return 0
+        if not checks or "shutdown" in checks:
+            raise OptionError(
+                "only -felix-ready, -bird-ready, -felix-live and -bird-live are emulated, and "
+                "the same for bird6"
+            )
+        for check in checks:
+            if text := problem(check, ctx.clock.time()):
+                ctx.err(f"calico/node is not ready: {text}\n")
+                return 1
+        return 0
+
+    async def run_component(ctx: ShellContext, argv: list[str]) -> int:
+        match argv[1:]:
+            case ["component", "node", "health", *flags]:
+                return await run(ctx, [argv[0], *flags])
+            case ["component", "node", "shutdown"]:
+                return await run(ctx, [argv[0], "--shutdown"])
+        known = "'component node health' and 'component node shutdown'"
+        raise OptionError(f"{' '.join(argv[1:])!r} is not emulated; only {known} are")
+
+    checks = "[--felix-ready] [--bird[6]-ready] [--felix-live] [--bird[6]-live]"
+    return {
+        "calico-node": Command(run, usage=f"calico-node {checks.replace('--', '-')}"),
+        "calico": Command(run_component, usage=f"calico component node health {checks}"),
+    }

@@ -1,1 +1,0 @@
-"""Calico on nodes, in the control plane and in the command line; may import other agents."""

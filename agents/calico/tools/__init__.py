@@ -1,0 +1,1 @@
+"""What Calico adds to Podwire's tools, such as ``podwire demo``."""

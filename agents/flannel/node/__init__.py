@@ -1,0 +1,1 @@
+"""What flannel runs on a node; ``assembly.py`` puts it together."""

@@ -1,0 +1,354 @@
+"""A node of a flannel network: flanneld and the CNI plugins."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import json
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.cni.conf import default_conf
+from podwire.agents.cni.plugin import NodeCni
+from podwire.agents.cni.runtime import SandboxNetwork
+from podwire.agents.flannel.core.annotations import lease_annotations
+from podwire.agents.flannel.core.config import parse_network_config
+from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, parse_options
+from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
+from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
+from podwire.agents.flannel.network import Flannel
+from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.node.core.annotations import pod_cidr_annotation
+from podwire.agents.node.core.attachment import nodes_off_link
+from podwire.agents.pod_network import Misconfiguration, NodeNetwork
+from podwire.emulator.base.errors import ExhaustedError, UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
+from podwire.emulator.net.faults import FLANNELD
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
+
+    from podwire.agents.flannel.core.config import BackendConfig
+    from podwire.agents.flannel.core.iface_options import IfaceOptions
+    from podwire.agents.flannel.core.lease import LeaseAttrs
+    from podwire.agents.flannel.node.family import Knowledge
+    from podwire.agents.flannel.node.interface import Choice
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.control.reasons import Question, Reason
+    from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+SUBNET_FILE: Final = "run/flannel/subnet.env"
+# The options of CoreOS' flanneld unit.
+OPTIONS_FILE: Final = "run/flannel/options.env"
+# flanneld exits when its lease is revoked.  On a real node, its supervisor restarts it this soon.
+RESTART_S: Final = 1.0
+# The fields of the cluster file, in the order of ``IfaceOptions``.
+_FIELDS: Final = ("iface", "ifaceRegex", "ifaceCanReach", "publicIP")
+
+
+@functools.cache  # a process that this one was forked from may have done it
+def warm_up(network: Prefix) -> None:
+    """Learn to read flanneld's rules before nodes are forked, which all have them."""
+    for rules in (masquerade_rules(network, network), forward_rules(network)):
+        learn_rules(rules.restore_text(rules.jumps), version=network.version)
+
+
+class FlannelNetwork(NodeNetwork):
+    """See ``NodeNetwork``."""
+
+    daemons = ("flannel",)
+    network_up = ("FlannelIsUp", "Flannel is running on this node")
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        root = machine.config.root
+        self.plugin = self._pods = SandboxNetwork(
+            NodeCni(machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng)
+        )
+        (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
+        network = machine.config.pod_network
+        assert isinstance(network, Flannel)
+        self._public_ip = dict(network.public_ips).get(machine.config.name, "")
+        self._options = network.iface._replace(public_ip=self._public_ip)
+        self._backend_type = network.backend
+        self._network = network
+        # The addresses that this node's lease has had.
+        self._public_ips = set(machine.config.machine.addresses)
+        try:
+            # None: the node's only NIC.
+            self._choice = self._choose(self._options, network.backend)
+        except UsageError as error:
+            fields = zip(_FIELDS, self._options, strict=True)
+            names = ", ".join(f"network.{name}" for name, value in fields if value)
+            raise UsageError(f"{names}: {machine.config.name}: {error}") from None
+        if machine.config.era.flannel.has_options_file:
+            ip = machine.config.ip if self._choice is None else self._choice.ip
+            (root / OPTIONS_FILE).write_text(_options(machine.config, ip))
+        # What is in the subnet file, and when that was written.
+        self._subnets: tuple[str, ...] = ()
+        self._written_at = 0
+        self._annotations: Mapping[str, str] = {}
+        self._subnet_file = machine.config.root / SUBNET_FILE
+        # The settings of the system pod.
+        self._backend: BackendConfig | None = None
+        self._networks: tuple[Prefix, ...] = ()
+        self._ip_masq = True
+        self._notes: list[str] = []
+        self._knowledge: Callable[[], list[Knowledge]] | None = None
+        # The running flanneld has written the subnet file and its rules.
+        self._is_ready = False
+
+    def _choose(
+        self, options: IfaceOptions, backend: str, log: Callable[[str], None] = lambda line: None
+    ) -> Choice | None:
+        """Select the interface, if there is a choice; raises UsageError."""
+        machine = self._machine
+        if options == DEFAULT_OPTIONS and not machine.config.topology.is_routed:
+            return None
+        from podwire.agents.flannel.node.interface import choose
+
+        choice = choose(options, machine.kernel.root, log)
+        if machine.config.ip6 and not self._ipv6_of(choice.name):
+            raise UsageError(f"failed to find IPv6 address for interface {choice.name}")
+        if backend == "host-gw" and choice.public_ip != choice.ip:
+            raise UsageError(
+                "your PublicIP differs from interface IP, meaning that probably you're on a NAT, "
+                "which is not supported by host-gw backend"
+            )
+        return choice
+
+    def _ipv6_of(self, interface: str) -> int:
+        nics = (each for each in self._machine.config.machine.interfaces if each.name == interface)
+        return next((each.ip for nic in nics for each in nic.addresses if each.ip > IP_MAX), 0)
+
+    def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
+        """Take ``--ip-masq`` and the options that select the interface."""
+        from podwire.agents.flannel.node.system_pod import read_ip_masq
+
+        self._ip_masq = read_ip_masq(argv, env)
+        self._options = self._read_options(argv, env)
+
+    def _read_options(self, argv: Sequence[str], env: Mapping[str, str]) -> IfaceOptions:
+        from podwire.agents.flannel.node.health import health_address
+
+        health_address(argv, env)
+        options = parse_options(argv, env)
+        return options._replace(public_ip=options.public_ip or self._public_ip)
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Take the backend and the networks from net-conf.json, and install cni-conf.json."""
+        from podwire.agents.flannel.node.system_pod import CNI_FILE, FILE, UPSTREAM_NETWORK
+
+        self._backend, ignored = self._read_backend(self._options, data)
+        self._networks = self._read_networks(data)
+        named, used = parse_network_config(data[FILE].encode()).network, self._network.pod_cidr
+        self._notes.clear()
+        if named == UPSTREAM_NETWORK and named not in (used, *self._networks):
+            self._notes.append(f"Using the cluster's default range {used} for Network {named}")
+        config, (path, usual) = self._machine.config, default_conf(legacy=False)
+        if CNI_FILE in data and not config.era.cni.has_legacy_config:
+            replace_file(config.root / path, data[CNI_FILE].encode(), mode=0o644)
+        elif data.get(CNI_FILE, usual) != usual:
+            ignored.append(f"{CNI_FILE} in this era")
+        return ignored
+
+    def _read_networks(self, data: Mapping[str, str]) -> tuple[Prefix, ...]:
+        from podwire.agents.flannel.node.system_pod import FILE, read_networks
+
+        config, network = self._machine.config, self._network
+        first = json.dumps(network.configuration).encode()
+        subnets = [*map(Prefix.parse_any, self.pod_subnets())]
+        subnets = subnets or network.reserved_subnets(config.machine.addresses)
+        installed, usual = parse_network_config(first), Prefix.parse(network.default_pod_cidr)
+        return read_networks(data[FILE], installed, config.kubernetes_name, subnets, usual)
+
+    def _read_backend(
+        self, options: IfaceOptions, data: Mapping[str, str]
+    ) -> tuple[BackendConfig | None, list[str]]:
+        from podwire.agents.flannel.node.system_pod import read_backend
+
+        machine = self._machine
+        installed = machine.config.pod_network.system_pod()
+        assert installed is not None
+        choice = self._choose(options, "")
+        mtu = machine.kernel.root.device(machine.nic if choice is None else choice.name).mtu
+        backend, ignored = read_backend(data, installed.data, mtu)
+        self._choose(options, self._backend_type if backend is None else backend.type)
+        return backend, ignored
+
+    def check_pod(
+        self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
+    ) -> Sequence[Misconfiguration]:
+        """See ``NodeNetwork.check_pod``."""
+        from podwire.agents.flannel.node.system_pod import read_ip_masq
+
+        read_ip_masq(argv, env)
+        options = self._read_options(argv, env)
+        backend, _ = self._read_backend(options, data)
+        self._read_networks(data)
+        kind = self._backend_type if backend is None else backend.type
+        return self._unworkable(self._choose(options, kind), is_direct=kind == "host-gw")
+
+    def pod_server(
+        self, ctx: ContainerContext, unit: Callable[[str], Unit]
+    ) -> AbstractAsyncContextManager[None]:
+        """Serve ``/healthz`` and ``/readyz``."""
+        from podwire.agents.flannel.node.health import health_server
+
+        return health_server(ctx, unit(FLANNELD).gate, lambda: self._is_ready)
+
+    def annotations(self) -> Mapping[str, str]:
+        """The public address, the backend and the subnets of flanneld's lease."""
+        return self._annotations
+
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """Settings that cannot work, or a lease that another client has rewritten."""
+        found = self._unworkable(self._choice, is_direct="host-gw" in self._annotations.values())
+        if not found and self._knowledge and (stored := self._knowledge()[0].rewritten):
+            from podwire.agents.flannel.node.lease_reasons import rewritten
+
+            return [rewritten(stored, self._machine.config)]
+        return found
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """Name a lease that takes a local pod's address elsewhere, or the missing masquerading."""
+        from podwire.agents.flannel.node.lease_reasons import taken
+        from podwire.agents.flannel.node.masquerade_reasons import unmasqueraded
+
+        ip, machine = parse_address(question.address), self._machine
+        for known in self._knowledge() if self._knowledge and not self.misconfigurations() else ():
+            own = machine.kernel.root.addrs(known.lease.subnet.version)
+            is_own = any(x.dev == "cni0" and ip in Prefix.of(x.ip, x.length) for x in own)
+            if is_own and (reason := taken(known, ip, machine.config)):
+                yield reason
+            pods = known.lease.subnet
+            if not self._ip_masq and (reason := unmasqueraded(question, pods, machine)):
+                yield reason
+
+    def _unworkable(self, choice: Choice | None, *, is_direct: bool) -> Sequence[Misconfiguration]:
+        """A wrong interface, or the backend host-gw if there are nodes in other subnets."""
+        config = self._machine.config
+        if choice is not None:
+            from podwire.agents.flannel.node.interface import misconfigurations
+
+            if found := [*misconfigurations(config, choice)]:
+                return found
+        if not is_direct:
+            return ()
+        ips = [choice.ip if choice and ip == config.ip else ip for ip in config.ips]
+        off_link = (node for ip in ips for node in nodes_off_link(config.topology, config.name, ip))
+        if not (far := [*dict.fromkeys(off_link)]):
+            return ()
+        cause = (
+            "flannel's backend host-gw cannot cross a router, and the nodes are in different "
+            "subnets, so they have no routes to the pods in the other subnets: the gateway is not "
+            "on the link."
+        )
+        remedy = "Set network.backend to vxlan, or put all nodes in one subnet."
+        return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)
+
+    def _note_lease(self, attrs: LeaseAttrs, subnets: Sequence[Prefix]) -> None:
+        pod_cidrs = pod_cidr_annotation(subnets, self._network.ip_families)
+        known, self._annotations = self._annotations, lease_annotations(attrs) | pod_cidrs
+        # The first lease is reported when the node becomes ready.
+        if known and known != self._annotations:
+            self._machine.annotations_changed()
+
+    def _note_running(self, knowledge: Callable[[], list[Knowledge]]) -> None:
+        self._knowledge, self._is_ready = knowledge, True
+
+    def wants(self) -> Sequence[Wants]:
+        """Those of flanneld and of the bridge plugin."""
+        from podwire.agents.flannel.node.wants import flannel_wants
+
+        if self._knowledge is None:
+            return [self._pods.wants()]
+        now = self._machine.env.clock.monotonic()
+        return [flannel_wants(self._knowledge(), now, self._machine.config), self._pods.wants()]
+
+    def pod_subnets(self) -> Sequence[str]:
+        """The subnets that flanneld leased."""
+        file = self._subnet_file
+        try:
+            written_at = file.stat().st_mtime_ns
+            # This is asked often, on all nodes.
+            if written_at != self._written_at:
+                text, families = file.read_text(), self._machine.config.families
+                subnets = (parse_previous_subnet(text, version) for version in families)
+                self._subnets = tuple(str(subnet) for subnet in subnets if subnet)
+                self._written_at = written_at
+        except OSError:
+            pass  # the lease outlives the file
+        return self._subnets
+
+    async def run(self, daemon_env: DaemonEnv) -> None:
+        """Run flanneld, and restart it when it exits."""
+        config = self._machine.config
+        flannel = FlannelConfig(
+            etcd_endpoints=config.etcd_endpoints,
+            etcd_access=config.etcd_access,
+            node_ip=format_ip(config.ip),
+            subnet_file=str(config.root / SUBNET_FILE),
+            docker_opts_file=str(config.root / "run/flannel/flannel_docker_opts.env"),
+            iface=self._machine.nic,
+            behavior=config.era.flannel,
+            vxlan_source_ports=self._machine.vxlan_source_ports,
+            servers=self._machine.servers,
+            reading_nodes=self._machine.reading_nodes,
+            on_lease=self._note_lease,
+            on_running=self._note_running,
+            families=config.families,
+        )
+        daemon = functools.partial(self._run_flanneld, flannel)
+        await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)
+
+    async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
+        flannel = dataclasses.replace(
+            flannel, backend=self._backend, networks=self._networks, ip_masq=self._ip_masq
+        )
+        for note in self._notes:
+            env.log.info("%s", note)
+        backend = self._backend_type if self._backend is None else self._backend.type
+        while True:
+            try:
+                self._choice = self._choose(
+                    self._options, backend, functools.partial(env.log.info, "%s")
+                )
+            except UsageError as error:
+                env.log.error("%s", error)
+                await asyncio.sleep(RESTART_S)
+                continue
+            try:
+                await run_flannel(self._with_choice(flannel), env, self._machine.kernel)
+            except LeaseRevokedError as error:
+                self._machine.env.log.error("flanneld exited: %s", error)
+            except ExhaustedError as error:
+                if not self._networks:
+                    raise
+                env.log.error("Error registering network: failed to acquire lease: %s", error)
+            finally:
+                self._is_ready = False
+            await asyncio.sleep(RESTART_S)
+
+    def _with_choice(self, flannel: FlannelConfig) -> FlannelConfig:
+        if (choice := self._choice) is not None:
+            self._public_ips.add(choice.public_ip)
+            flannel = dataclasses.replace(
+                flannel, iface=choice.name, node_ip=format_ip(choice.ip), public_ip=choice.public_ip
+            )
+        ip6, former_ips = self._ipv6_of(flannel.iface), frozenset(self._public_ips)
+        return dataclasses.replace(flannel, node_ip6=ip6, former_ips=former_ips)
+
+
+def _options(config: NodeConfig, ip: int) -> str:
+    """As coreos-kubernetes' install scripts write them, with etcd's emulated addresses."""
+    etcd = [each for each in config.relays if each.name == "etcd"]
+    urls = ",".join(f"http://{format_ip(each.ip)}:{each.port}" for each in etcd)
+    return f"FLANNELD_IFACE={format_ip(ip)}\nFLANNELD_ETCD_ENDPOINTS={urls}\n"

@@ -1,0 +1,1 @@
+"""What flannel adds to Podwire's tools, such as ``podwire demo``."""

@@ -1,0 +1,228 @@
+"""Programs one IP family of a node's kernel: a tunnel, and the routes to other nodes' pods."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.gossip.core.streams import REMEMBERED
+from podwire.agents.gossip.network import GOSSIP
+from podwire.agents.gossip.node.traffic import IpipCounters
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.control.wants import (
+    FORWARDING_OF,
+    WantedChain,
+    WantedDevice,
+    WantedRoute,
+    Wants,
+    restart_command,
+)
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.wire import ipip
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from podwire.agents.gossip.core.routing import PodRoute
+    from podwire.agents.gossip.node.traffic import Counters
+    from podwire.emulator.host.control.wants import WantedVtep
+    from podwire.emulator.net.stack.netns import NetNs
+
+TUNNEL: Final = "tunl0"
+# Of the node's network, the outer header takes so much.
+OVERHEAD: Final = 20
+PROTOCOL: Final = "gossip"
+# Pods reach the world with their node's address.
+MASQUERADE: Final = "POSTROUTING -s {pods} ! -d {pods} -j MASQUERADE"
+# A relay does not track the packets that it passes on.  Paths change, so it may see only parts of a
+# TCP connection; conntrack would take the rest for invalid, and kube-proxy would drop that.
+RELAY_CHAIN: Final = "GOSSIP-RELAY"
+RELAY_JUMP: Final = f"PREROUTING -d {{pods}} -i {{tunnel}} -j {RELAY_CHAIN}"
+
+
+class Tunnel:
+    """The device that carries packets of pods to other nodes: IP in IP, unless overridden."""
+
+    name = TUNNEL
+    overhead = OVERHEAD
+    # See ``WantedDevice``.
+    vxlan = 0, 0
+
+    def __init__(self, linux: NetNs, nic: str, own_ip: int) -> None:
+        self._linux = linux
+        self._own_ip = own_ip
+        self.counters: Counters = IpipCounters(linux.netfilter.conntrack, own_ip)
+        # The largest packet of a pod that fits there.
+        self.mtu = linux.device(nic).mtu - self.overhead
+
+    def create(self) -> None:
+        """Create the device."""
+        self._linux.link_add(self.name, "ipip", mtu=self.mtu)
+
+    def packets(self) -> tuple[int, int]:
+        """Return how many packets the device has sent and received."""
+        device = self._linux.link_table.by_name.get(self.name)
+        return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
+
+    def send_raw(self, packet: bytes, node: int) -> None:
+        """Encapsulate a packet and send it to the node with this address, without any route."""
+        self._linux.output(ipip.encapsulate(packet, self._own_ip, node))
+
+    def next_hop(self, node: int) -> int:
+        """Return the gateway of routes that lead to the node with this IPv4 address."""
+        return node
+
+    def set_peers(self, routes: Iterable[PodRoute], *, repairs: bool = False) -> None:
+        """Prepare the device for the gateways of these routes, and forget all others."""
+
+    def vteps(self) -> Sequence[WantedVtep]:
+        """Return what ``set_peers`` has written."""
+        return ()
+
+
+class Dataplane:
+    """The part of the kernel that belongs to the gossip network, in the family of ``pod_cidr``."""
+
+    def __init__(self, linux: NetNs, tunnel: Tunnel, pod_cidr: Prefix) -> None:
+        """``linux`` is the node's root namespace."""
+        self._linux = linux
+        self._tunnel = tunnel
+        self._version = pod_cidr.version
+        self._netfilter = linux.netfilter.of(self._version)
+        self._forwarding = FORWARDING_OF[self._version]
+        # The rule that this network adds to a built-in chain of each table.
+        self._rules = {
+            "nat": MASQUERADE.format(pods=pod_cidr),
+            "raw": RELAY_JUMP.format(pods=pod_cidr, tunnel=tunnel.name),
+        }
+        self._subnets: tuple[Prefix, ...] = ()
+        # What other nodes have, and what of it is in the kernel: not what is this node's own.
+        self._wanted: dict[Prefix, PodRoute] = {}
+        self._routes: dict[Prefix, Route] = {}
+
+    def start(self) -> None:
+        """Make the tunnel and the rules."""
+        self._set_up_tunnel()
+        self._write_relay_chain()
+        for table in self._rules:
+            self._add_rule(table)
+
+    def _add_rule(self, table: str) -> None:
+        self._netfilter.restore(f"*{table}\n-A {self._rules[table]}\nCOMMIT\n")
+
+    def _write_relay_chain(self) -> None:
+        rules = [f"-A {RELAY_CHAIN} -d {subnet} -j RETURN" for subnet in self._subnets]
+        rules.append(f"-A {RELAY_CHAIN} -j NOTRACK")
+        lines = ("*raw", f":{RELAY_CHAIN} - [0:0]", *rules, "COMMIT", "")
+        self._netfilter.restore("\n".join(lines))
+
+    def _set_up_tunnel(self) -> None:
+        if self._tunnel.name not in self._linux.devices:
+            self._tunnel.create()
+        self._linux.link_set(self._tunnel.name, up=True)
+        name, value = self._forwarding
+        self._linux.sysctl[name] = value
+
+    def repair(self) -> None:
+        """Restore the tunnel, its address, the routes and the rules."""
+        linux, device = self._linux, self._tunnel.name
+        self._set_up_tunnel()
+        present = [each.ip for each in linux.addrs(version=self._version) if each.dev == device]
+        if self._subnets and self._subnets[0].network not in present:
+            linux.addr_add(device, *Prefix.single(self._subnets[0].network))
+        self._tunnel.set_peers(self._wanted.values(), repairs=True)
+        self._write_relay_chain()
+        for table, rule in self._rules.items():
+            if rule not in run_iptables(self._netfilter, ["-t", table, "-S"]).stdout:
+                self._add_rule(table)
+        for route in (*map(_blackhole, self._subnets), *self._routes.values()):
+            linux.route_replace(route)
+
+    def wants(self, address_of: Callable[[str], int]) -> Wants:
+        """The tunnel, routes and rules; ``address_of`` returns the address of a node."""
+        addresses = [Prefix.single(subnet.network) for subnet in self._subnets[:1]]
+        routes = [WantedRoute(_blackhole(subnet)) for subnet in self._subnets]
+        routes += [
+            WantedRoute(route, address_of(self._wanted[subnet].node))
+            for subnet, route in self._routes.items()
+        ]
+        chains = []
+        for table, text in self._rules.items():
+            chain, rule = text.split(" ", 1)
+            chains.append(WantedChain(table, chain, texts=[rule], version=self._version))
+        return Wants(
+            GOSSIP,
+            restart_command(GOSSIP),
+            [
+                WantedDevice(
+                    self._tunnel.name,
+                    self._tunnel.mtu,
+                    addresses=addresses,
+                    vxlan=self._tunnel.vxlan,
+                )
+            ],
+            routes,
+            self._tunnel.vteps(),
+            sysctls=[self._forwarding],
+            chains=chains,
+        )
+
+    def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
+        """Set the subnets of the node's own pods; the tunnel has the first one's first address."""
+        old, self._subnets = self._subnets, subnets
+        self._write_relay_chain()
+        for subnet in old:
+            if subnet not in subnets:
+                self._linux.route_del(_blackhole(subnet))
+                self._set_route(subnet)
+        for subnet in subnets:
+            if subnet not in old:
+                self._set_route(subnet)
+                # Packets for addresses without a pod must not leave by the default route.
+                self._linux.route_replace(_blackhole(subnet))
+        if subnets[:1] != old[:1]:
+            # First the new one: with its last address a device loses all its routes.
+            self._linux.addr_add(self._tunnel.name, *Prefix.single(subnets[0].network))
+            if old:
+                self._linux.addr_del(self._tunnel.name, *Prefix.single(old[0].network))
+
+    def change_routes(self, changes: Mapping[Prefix, PodRoute | None]) -> None:
+        """Change routes to other nodes' pods; None removes one."""
+        for subnet, route in changes.items():
+            if route is None:
+                self._wanted.pop(subnet, None)
+            else:
+                self._wanted[subnet] = route
+        if changes:
+            self._tunnel.set_peers(self._wanted.values())
+        for subnet in changes:
+            self._set_route(subnet)
+
+    def _set_route(self, subnet: Prefix) -> None:
+        """Give the kernel the route that is wanted for a subnet, or none."""
+        linux = self._linux
+        route = None if subnet in self._subnets else self._wanted.get(subnet)
+        if route is not None:
+            linux.route_notes[subnet] = route.note
+            gateway = self._tunnel.next_hop(route.gateway)
+            made = self._routes[subnet] = _tunnel_route(subnet, self._tunnel.name, gateway)
+            # An administrator may have set the tunnel down or deleted it; ``repair`` restores both.
+            with contextlib.suppress(UsageError):
+                linux.route_replace(made)
+        elif subnet in self._routes:
+            with contextlib.suppress(UsageError):
+                linux.route_del(self._routes.pop(subnet))
+            linux.route_notes.pop(subnet, None)
+
+
+@functools.lru_cache(REMEMBERED)
+def _tunnel_route(subnet: Prefix, device: str, gateway: int) -> Route:
+    """Nodes that run on one loop have the same routes."""
+    return Route(subnet, dev=device, gateway=gateway, protocol=PROTOCOL, onlink=True)
+
+
+def _blackhole(subnet: Prefix) -> Route:
+    return Route(subnet, type=RouteType.BLACKHOLE, protocol=PROTOCOL)

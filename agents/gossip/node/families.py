@@ -1,0 +1,73 @@
+"""Applies the subnets and routes that gossip decides in IPv4 to each of the cluster's families."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.gossip.node.dataplane import Dataplane, Tunnel
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.gossip.core.routing import PodRoute
+    from podwire.agents.gossip.network import Gossip
+    from podwire.agents.pod_network import Machine
+    from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.net.addr import Prefix
+
+
+class Dataplanes:
+    """One ``Dataplane`` for each family, with the same methods."""
+
+    def __init__(self, network: Gossip, machine: Machine) -> None:
+        self._network = network
+        linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
+        if 4 in network.ip_families:
+            tunnels[4] = Tunnel(linux, machine.nic, machine.config.ip)
+        if 6 in network.ip_families:
+            from podwire.agents.gossip.node.vxlan_tunnel import VxlanTunnel
+
+            tunnels[6] = VxlanTunnel(machine)
+        self.tunnels: Mapping[int, Tunnel] = tunnels
+        # Pods get the smallest MTU of the tunnels.
+        self.mtu = min(tunnel.mtu for tunnel in tunnels.values())
+        self._planes = {
+            pods.version: Dataplane(linux, tunnels[pods.version], pods)
+            for pods in network.pod_cidrs
+        }
+
+    def start(self) -> None:
+        for plane in self._planes.values():
+            plane.start()
+
+    def repair(self) -> None:
+        for plane in self._planes.values():
+            plane.repair()
+
+    def wants(self, address_of: Callable[[str], int]) -> list[Wants]:
+        return [plane.wants(address_of) for plane in self._planes.values()]
+
+    def in_use(self, subnets: tuple[Prefix, ...]) -> list[Prefix]:
+        """Return the subnets from which the pods of a node with ``subnets`` get addresses."""
+        return [each for version in self._planes for each in self._of_family(version, subnets)]
+
+    def _of_family(self, version: int, subnets: tuple[Prefix, ...]) -> tuple[Prefix, ...]:
+        if version == 4:
+            return subnets
+        return tuple(filter(None, map(self._network.subnet6_of, subnets[:1])))
+
+    def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
+        for version, plane in self._planes.items():
+            plane.set_subnets(self._of_family(version, subnets))
+
+    def change_routes(self, changes: Mapping[Prefix, PodRoute | None]) -> None:
+        if 4 in self._planes:
+            self._planes[4].change_routes(changes)
+        if 6 in self._planes:
+            self._planes[6].change_routes(
+                {
+                    subnet6: route if route is not None and route.subnet6 else None
+                    for subnet, route in changes.items()
+                    for subnet6 in self._of_family(6, (subnet,))
+                }
+            )

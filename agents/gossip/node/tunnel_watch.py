@@ -1,0 +1,136 @@
+"""Connects a node's tunnels with the routing: it reports their traffic, and carries their pings.
+
+A ping that tests a tunnel or a relay must go to a chosen neighbor, whatever the routes say.  So the
+daemon encapsulates it itself, as with a raw socket.  The inner packet is a UDP datagram between the
+tunnel addresses of two nodes, which are the first addresses of their pod subnets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.gossip.core.links.counters import CorrectedCounters, Reading
+from podwire.agents.gossip.core.tags import NodeTags
+from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.wire import ip, udp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.gossip.core.membership import Membership
+    from podwire.agents.gossip.core.outbox import Datagram
+    from podwire.agents.gossip.core.routing import PodRoutes
+    from podwire.agents.gossip.node.dataplane import Tunnel
+    from podwire.emulator.host.gate import Gate
+    from podwire.emulator.net.aio.stack import StackNetwork
+
+# How often the counters are read while pods send, and for how long after the last packet: programs
+# that talk to each other often pause for a second.
+CHECK_S: Final = 0.2
+BUSY_S: Final = 2.0
+# Otherwise they are read when a probe wakes the process, but at least this often.
+MAX_CHECK_S: Final = 1.0
+
+
+class TunnelWatch(asyncio.DatagramProtocol):
+    """Serves one run of the daemon; ``tunnels`` are by IP family.
+
+    ``receive`` takes a datagram and its sender's member address; ``update`` flushes the member.
+    """
+
+    def __init__(
+        self,
+        member: Membership,
+        tunnels: Mapping[int, Tunnel],
+        routes: PodRoutes,
+        *,
+        probe_interval_s: float,
+        gate: Gate,
+        receive: Callable[[bytes, int, int], None],
+        update: Callable[[], None],
+    ) -> None:
+        self._member = member
+        self._tunnels = tunnels
+        self._routes = routes
+        self._is_woken_often = probe_interval_s <= MAX_CHECK_S
+        self._gate = gate
+        self._receive = receive
+        self._update = update
+        self._loop = asyncio.get_running_loop()
+        self._counters = {family: CorrectedCounters() for family in tunnels}
+        self._sent = dict.fromkeys(tunnels, 0)
+        self._busy_until = dict.fromkeys(tunnels, 0.0)
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def run(self, network: StackNetwork) -> None:
+        """Receive the pings that arrive in the tunnels, until cancelled."""
+        address = "::" if 6 in self._tunnels else "0.0.0.0"
+        socket, _ = await network.create_datagram_endpoint(
+            lambda: self, (address, self._member.own.port), reuse_address=True, v6only=False
+        )
+        try:
+            await self._loop.create_future()
+        finally:
+            socket.close()
+            if self._timer is not None:
+                self._timer.cancel()
+
+    # -- traffic -----------------------------------------------------------------------------------
+
+    def check(self) -> None:
+        """Report the counters of the tunnels that are busy to the member."""
+        now = self._loop.time()
+        nodes = self._routes.names
+        for family, tunnel in self._tunnels.items():
+            sent, received = tunnel.packets()
+            if sent != self._sent[family]:
+                self._sent[family], self._busy_until[family] = sent, now + BUSY_S
+            if now < self._busy_until[family]:
+                reading = Reading((sent, received), tunnel.counters.read(nodes))
+                counters = self._counters[family].update(reading, nodes, now)
+                by_name = {nodes[peer]: pair for peer, pair in counters.items()}
+                self._member.observe_traffic(by_name, now=now, family=family)
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        is_busy = now < max(self._busy_until.values())
+        if is_busy or not self._is_woken_often:
+            self._timer = self._loop.call_later(CHECK_S if is_busy else MAX_CHECK_S, self._recheck)
+
+    def _recheck(self) -> None:
+        self._timer = None
+        if not self._gate.holds(self._recheck):
+            self.check()
+            self._update()
+
+    # -- pings -------------------------------------------------------------------------------------
+
+    def send(self, datagram: Datagram) -> None:
+        """Send a datagram through the tunnel to its ``via``."""
+        tunnel = self._tunnels.get(datagram.family)
+        own = self._member.own
+        neighbor = self._tags_at(datagram.via)
+        source = _tunnel_address(self._tags_at(own.ip), datagram.family)
+        destination = _tunnel_address(self._tags_at(datagram.ip), datagram.family)
+        if tunnel is not None and neighbor is not None and source and destination:
+            payload = udp.build(source, destination, own.port, datagram.port, datagram.data)
+            tunnel.send_raw(ip.build(source, destination, udp.PROTO, payload), neighbor.ip)
+
+    def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
+        source = parse_address(addr[0].removeprefix("::ffff:"))
+        record = self._member.member(self._routes.owner_of_tunnel_address(source))
+        if record is not None:
+            self._receive(data, record.ip, addr[1])
+
+    def _tags_at(self, address: int) -> NodeTags | None:
+        record = self._member.node_at(address)
+        return None if record is None else NodeTags.parse(record.meta)
+
+
+def _tunnel_address(tags: NodeTags | None, family: int) -> int:
+    """Return a node's address in the tunnel of an IP family, or 0 if it has none."""
+    if tags is None or not tags.pods:
+        return 0
+    subnet = tags.pods[0] if family == 4 else tags.pods6
+    return 0 if subnet is None else subnet.network

@@ -1,1 +1,0 @@
-"""The gossip network on a node; these modules may import other agents."""

@@ -1,0 +1,1 @@
+"""What Weave runs on a node; ``assembly.py`` puts it together."""

@@ -1,0 +1,603 @@
+"""Weave on one node: a peer of the mesh, its addresses, the bridge of its pods, and policies."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import hashlib
+import os
+import random
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from aiohttp import web
+
+from podwire.agents.networkpolicy.keeper import PolicyKeeper
+from podwire.agents.pod_network import NodeNetwork
+from podwire.agents.weave.core.ipam.allocator import CHANNEL, Allocator
+from podwire.agents.weave.core.ipam.messages import NodeId
+from podwire.agents.weave.core.ipam.requests import AddressError
+from podwire.agents.weave.core.mesh.events import (
+    ConnectionAdded,
+    ConnectionEnded,
+    ConnectionEstablished,
+    PeerGone,
+)
+from podwire.agents.weave.core.mesh.mesh import Mesh
+from podwire.agents.weave.core.mesh.names import describe, format_name
+from podwire.agents.weave.core.mesh.records import MAX_PEERS
+from podwire.agents.weave.core.mesh.settings import PORT as MESH_PORT
+from podwire.agents.weave.core.mesh.settings import MeshSettings
+from podwire.agents.weave.core.report import EXPOSE, connections_report, ipam_report, make_report
+from podwire.agents.weave.core.status import ipam_status
+from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
+from podwire.agents.weave.node.addresses import Addresses
+from podwire.agents.weave.node.command import weave_command
+from podwire.agents.weave.node.daemon import MeshDaemon
+from podwire.agents.weave.node.dataplane import BRIDGE, Dataplane
+from podwire.agents.weave.node.heartbeats import watch_heartbeats
+from podwire.agents.weave.node.http_api import PORT as API_PORT
+from podwire.agents.weave.node.http_api import make_app
+from podwire.agents.weave.node.join_order import TURN_S, pass_turn, wait_for_turn
+from podwire.agents.weave.node.mesh_startup import (
+    INBOUND_S,
+    STALLED_S,
+    form_mesh,
+    open_connections,
+    patient_arp,
+    until_first_ring,
+)
+from podwire.agents.weave.node.node_addresses import NodeAddresses
+from podwire.agents.weave.node.pods import CONF, CONF_FILE, WeavePods
+from podwire.agents.weave.node.policies import LAYOUT
+from podwire.agents.weave.node.takeover import Takeover
+from podwire.emulator.base.errors import PeerError, UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
+from podwire.emulator.base.waits import wait_for_event
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.host.control.wants import Wants, restart_command
+from podwire.emulator.net.addr import format_ip, format_mac, local_mac, parse_address, parse_ip
+from podwire.emulator.net.topology import mac_of
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network.node import UserspaceSwitch
+    from podwire.agents.pod_network.protocol import Belief, ProtocolReport
+    from podwire.agents.weave.core.ipam.storage import Address
+    from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.core.mesh.events import Event
+    from podwire.agents.weave.network import Weave
+    from podwire.emulator.host.control.node_state import Tunnel
+    from podwire.emulator.host.control.reasons import Question
+    from podwire.emulator.host.role import RoleEnv
+
+# The bridge's port to the mesh.
+PORT_DEVICE: Final = "vethwe-bridge"
+STORE: Final = "var/lib/weave/addresses.json"
+# Changes of the vote on the first ring are collected for so long.
+COLLECT_S: Final = 0.02
+# Delay before a node requests its own address again.
+RETRY_S: Final = 1.0
+# How long a node waits for the first words of a peer.
+HEAR_S: Final = 2.0
+
+
+def peer_name(node: UnderlayEntry) -> int:
+    """A node's name in the mesh, which is the address of its bridge, too.
+
+    Upstream makes it of the machine's identity; a node's is its name and address.
+    """
+    return _peer_name(node.name, node.ip)
+
+
+@functools.lru_cache(MAX_PEERS)
+def _peer_name(name: str, ip: str) -> int:
+    digest = hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()
+    return int.from_bytes(local_mac(digest), "big")
+
+
+def _kubernetes_name(node: UnderlayEntry, config: NodeConfig) -> str:
+    """The name of any node's Node object; ``config`` is that of this node."""
+    return node.name if config.kubernetes_name == config.name else node.ip
+
+
+class WeaveNode(NodeNetwork):
+    """See ``NodeNetwork``."""
+
+    daemons = ("weave",)
+    network_up = ("WeaveIsUp", "Weave pod has set this")
+    host_ports = (("tcp", MESH_PORT), ("udp", MESH_PORT), ("tcp", API_PORT))
+
+    def __init__(self, network: Weave, machine: Machine) -> None:
+        config, env = machine.config, machine.unit_env(WEAVE, machine.env)
+        self._machine, self._network, self._env = machine, network, env
+        self._nodes = config.nodes
+        own = next((node for node in config.nodes if node.name == config.name), None)
+        if own is None:
+            raise UsageError(f"node {config.name} is not in the cluster file")
+        self._own, self._name = own, peer_name(own)
+        linux = machine.kernel.root
+        mac = self._name.to_bytes(6, "big")
+        self._dataplane = Dataplane(linux, network.pod_cidr, mac, network.mtu)
+        self._node_addresses = NodeAddresses(
+            own.underlay,
+            [(node.underlay, node.ip) for node in config.nodes],
+            machine.real_address,
+        )
+        self._store = KeptFile(config.root / STORE, env.log)
+        # Why the last connection with a peer ended.
+        self._ended: dict[int, str] = {}
+        # Why programs that are no nodes could not join.
+        self._rejections = RateLimitedWarnings()
+        # Set when the ring or an address has changed; with ``inOrder`` also the topology.
+        self._changed = asyncio.Event()
+        self._has_run = False
+        self._connected = asyncio.Event()
+        self._watchers: list[Any] = []
+        self._create_router()
+        self._is_removed = False
+        # Containers that need new addresses; set when there are some.
+        self._lost: list[str] = []
+        self._has_lost = asyncio.Event()
+        npc = machine.unit_env(WEAVE_NPC, machine.env)
+        self._policies = PolicyKeeper(linux, LAYOUT, config.kubernetes_name, npc)
+        self.plugin = self._pods = WeavePods(
+            machine.kernel, self._dataplane, self._addresses, self._policies, env.gate
+        )
+        self.commands = {"weave": weave_command(self._dataplane)}
+
+    def _create_router(self) -> None:
+        """Create the state of one run of the router; only the store and the kernel outlast it."""
+        machine, network, env = self._machine, self._network, self._env
+        config, addresses = machine.config, self._node_addresses
+        self._dataplane.start()
+        self._mesh = Mesh(
+            self._name,
+            config.name,
+            MeshSettings(password=network.password.encode() or None),
+            rng=env.rng,
+            new_key=lambda: os.urandom(32),
+            now=asyncio.get_running_loop().time(),
+            shown_address=addresses.shown,
+            can_connect=addresses.can_connect,
+        )
+        self._mesh.watchers = self._watchers
+        self._heartbeats = watch_heartbeats(self._mesh, env)
+        if network.joining == IN_ORDER:
+            self._mesh.on_topology_changed = self._changed.set
+        allocator = self._allocator = self._make_allocator()
+        allocator.connect(self._mesh.add_channel(CHANNEL, allocator))
+        self._daemon = MeshDaemon(
+            self._mesh, machine.sockets, addresses, format_ip(config.ip), self._mesh_event, env.gate
+        )
+        self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
+        self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
+        self._takeover = Takeover(
+            self._name,
+            {peer_name(node): _kubernetes_name(node, config) for node in config.nodes},
+            self._addresses,
+            env,
+            lambda peer: peer in self._mesh.routes.unicast,
+        )
+
+    def _make_allocator(self) -> Allocator:
+        """The allocator with what was stored, or without it if that cannot be used."""
+        network, names = self._network, [node.name for node in self._nodes]
+        number = names.index(self._own.name)
+        quorum = len(names) // 2 + 1
+        if founders := self._machine.config.founders:
+            # Machines that start together know different nodes, so their majorities need not
+            # overlap.  They agree on the founders.
+            quorum = len(founders) // 2 + 1 if self._own.name in founders else 0
+        if network.joining == IN_ORDER:
+            quorum = 0 if number else 1
+        rng = self._env.rng
+        if network.seed is not None:
+            rng = random.Random(f"{network.seed}/{number}")
+        stored = self._read_store()
+        while True:
+            try:
+                return Allocator(
+                    NodeId(self._name, self._mesh.topology.own.uid),
+                    self._own.name,
+                    network.pod_cidr,
+                    quorum=quorum,
+                    rng=rng,
+                    wall_time=self._env.clock.time,
+                    save=self._save,
+                    stored=stored,
+                    soon=self._soon,
+                )
+            except UsageError as error:
+                self._env.log.warning("ignoring %s: %s", self._store.path, error)
+                stored = None
+
+    def _soon(self, call: Callable[[], None]) -> None:
+        def act() -> None:
+            call()
+            self._daemon.update()
+
+        asyncio.get_running_loop().call_later(COLLECT_S, act)
+
+    def _read_store(self) -> str | None:
+        try:
+            return self._store.path.read_text()
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            self._env.log.error("cannot read %s: %s", self._store.path, error)
+            return None
+
+    def _save(self, text: str) -> None:
+        """Store who has which addresses; called for every change."""
+        self._changed.set()
+        self._store.write(text)
+
+    async def _follow_ring(self) -> None:
+        """Keep the set of own ranges up to date."""
+        while True:
+            self._changed.clear()
+            self._dataplane.set_own_ranges(self._allocator.ring.owned_by(self._name))
+            await self._changed.wait()
+
+    # -- running -----------------------------------------------------------------------------------
+
+    async def run(self, daemon_env: DaemonEnv) -> None:
+        """Serve until cancelled."""
+        machine = self._machine
+        machine.nodes_changed([node for node in self._nodes if node is not self._own], [])
+
+        async def npc(env: RoleEnv) -> None:
+            await self._policies.run(machine.config.kubeconfig, machine.servers)
+
+        async with asyncio.TaskGroup() as group:
+            for name, env, daemon in (
+                (WEAVE, daemon_env(WEAVE), self._run_router),
+                (WEAVE_NPC, machine.env.child(WEAVE_NPC), npc),
+            ):
+                group.create_task(machine.supervise(name, env, daemon, None), name=name)
+
+    async def _run_router(self, env: RoleEnv) -> None:
+        if self._has_run:
+            self._create_router()
+            self._pods.use(self._addresses)
+        self._has_run = True
+        is_at_barrier = self._machine.env.gathers and not self._connected.is_set()
+        conf = self._machine.config.root / CONF_FILE
+        conf.parent.mkdir(parents=True, exist_ok=True)
+        conf.write_text(CONF)
+        others = [node for node in self._nodes if node is not self._own]
+        kubeconfig, servers = self._machine.config.kubeconfig, self._machine.servers
+        heard = asyncio.Event()
+        self._allocator.when_heard(heard.set)
+        async with self._serving_api(), asyncio.TaskGroup() as group:
+            ready, heartbeats = asyncio.Event(), self._heartbeats
+            mesh = group.create_task(self._daemon.run(ready.set), name="weave.mesh")
+            mesh.add_done_callback(lambda _: heartbeats.close())
+            await ready.wait()
+            if is_at_barrier:
+                await self._start_together(env, others)
+            self.connect([node.ip for node in others], replace=False)
+            self._mesh.expected = 0
+            group.create_task(self._addresses.run(), name="weave.addresses")
+            await self._wait_for_others(heard)
+            joins_alone = self._machine.config.joins_later
+            group.create_task(
+                self._takeover.run(kubeconfig, servers, at_once=joins_alone), name="weave.takeover"
+            )
+            if joins_alone and not self._allocator.ring.owned_by(self._name):
+                await self._takeover.until_listed()
+            await self._pods.reclaim()
+            address = await self._own_address()
+            if self._network.joining == IN_ORDER and not joins_alone:
+                group.create_task(self._pass_turn(), name="weave.turn")
+            group.create_task(self._follow_ring(), name="weave.ranges")
+            self.expose(address, skip_nat=False)
+            env.ready(f"bridge {BRIDGE} is up with address {address}")
+            self._connected.set()
+            group.create_task(self._renew_addresses(), name="weave.renewal")
+
+    async def _start_together(self, env: RoleEnv, others: Sequence[UnderlayEntry]) -> None:
+        """Form the mesh after the startup barrier, and let the first node propose the ring."""
+        self._mesh.expected = len(others)
+        self.connected = self._connected
+        self._pods.defer_until(self._connected)
+        env.ready(f"listening on port {MESH_PORT}")
+        async with self._machine.reading_nodes():
+            pass
+        if self._machine.config.joins_later:
+            # The nodes that already run do not know this one, so they open no connections.
+            return
+        opens_first, peers = self._node_addresses.opens_first, {*map(peer_name, others)}
+        rank = self._nodes.index(self._own)
+        # Each node begins with its successor, so that no peer gets all connections at once.
+        rotated = (*others[rank:], *others[:rank])
+        outbound = {peer_name(node): node.ip for node in rotated if opens_first(node.underlay)}
+        with patient_arp(self._machine.kernel.root, self._machine.nic, self._mesh.patience_s):
+            await open_connections(
+                self._mesh, outbound, lambda ip: self.connect([ip], replace=False)
+            )
+        await form_mesh(self._mesh, peers, INBOUND_S)
+        self.connect([node.ip for node in others], replace=False)
+        await form_mesh(self._mesh, peers, STALLED_S)
+        if rank and self._network.joining != IN_ORDER:
+            await until_first_ring(self._allocator, self._changed, rank)
+
+    def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
+        """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
+        for lost in gone:
+            for node in self._nodes:
+                if node.name == lost.name:
+                    connection = self._mesh.connections.get(peer_name(node))
+                    if connection is not None:
+                        connection.failed("removed", now=asyncio.get_running_loop().time())
+                    # Else it would be dialled for ever, and at an address that is now unassigned.
+                    self._daemon.forget([node.ip])
+                    self._node_addresses.remove(node.underlay, node.ip)
+            self._nodes = tuple(node for node in self._nodes if node.name != lost.name)
+
+    async def give_back(self) -> None:
+        """See ``NodeNetwork``."""
+        self._is_removed = True
+        self._addresses.leave(for_good=True)
+        with contextlib.suppress(PeerError):
+            await self._takeover.leave()
+
+    def _restart_ipam(self, idents: Sequence[str]) -> None:
+        """Others own all addresses of this peer: it gave them away, or its Node was deleted."""
+        if self._is_removed:
+            return
+        self._dataplane.hide()
+        self._lost += idents
+        self._has_lost.set()
+
+    async def _own_address(self) -> Address:
+        """An address for the node itself; ``weave reset`` cancels the requests that wait."""
+        while True:
+            try:
+                return await self._addresses.allocate(EXPOSE, self._network.pod_cidr)
+            except AddressError:
+                await asyncio.sleep(RETRY_S)
+
+    async def _renew_addresses(self) -> None:
+        """Get other addresses for the node and its pods when theirs are lost."""
+        while True:
+            await self._has_lost.wait()
+            self._has_lost.clear()
+            self.expose(await self._own_address(), skip_nat=False)
+            lost, self._lost = self._lost, []
+            self._machine.renew_pods([ident for ident in lost if ident != EXPOSE])
+
+    def _mesh_event(self, event: Event) -> None:
+        match event:
+            case ConnectionAdded(connection):
+                self._learn(connection)
+            case ConnectionEstablished(connection) if connection.peer is not None:
+                name = describe(connection.peer.name, connection.peer.nickname)
+                self._env.log_event("connected", name)
+                self._heartbeats.peer_added()
+            case ConnectionEnded(connection):
+                self._connection_ended(connection)
+            case PeerGone(peer):
+                self._takeover.peer_gone()
+                self._env.log_event("peer gone", describe(peer.name, peer.nickname))
+
+    def _learn(self, connection: Connection) -> None:
+        """Report a node that has joined later: of all peers only nodes are named so."""
+        peer, host = connection.peer, connection.address.partition(":")[0]
+        ip = self._node_addresses.shown(host)
+        if peer is None or any(node.ip == ip for node in self._nodes):
+            return
+        mac = format_mac(mac_of(parse_ip(ip)))
+        entry = replace(self._own, name=peer.nickname, ip=ip, mac=mac, underlay=host)
+        if peer_name(entry) == peer.name:
+            self._nodes = (*self._nodes, entry)
+            self._machine.nodes_changed([entry], [])
+
+    def _connection_ended(self, connection: Connection) -> None:
+        """Log it, unless there is another connection with the same node."""
+        host = connection.address.partition(":")[0]
+        others = [each.address.partition(":")[0] for each in self._mesh.connections.values()]
+        if host in others:
+            return
+        address, reason = self._mesh.shown_address(connection.address), connection.close_reason
+        if connection.peer is not None:
+            self._ended[connection.peer.name] = reason
+        elif connection.is_open and host not in [node.underlay for node in self._nodes]:
+            if connection.wire.session_key is not None and "decrypted" not in reason:
+                # The end that notices first closes the connection.
+                reason += " before it identified itself: the passwords may differ"
+            text = f"no connection to {address.partition(':')[0]}: {reason}"
+            line = self._rejections.add(host, text, asyncio.get_running_loop().time())
+            if line is not None:
+                self._env.log.warning("%s", line)
+            return
+        self._env.log_event("connection closed", f"{address}: {reason}")
+
+    @contextlib.asynccontextmanager
+    async def _serving_api(self) -> AsyncIterator[None]:
+        config = self._machine.config
+        # The node's own programs, and those of the host, which come from the gateway.
+        clients = ("127.0.0.1", format_ip(config.ip), format_ip(config.gateway))
+        app = make_app(self, self._addresses, clients=clients, gate=self._env.gate)
+        runner = web.AppRunner(app, handler_cancellation=True, access_log=None)
+        await runner.setup()
+        assert runner.server is not None
+        server = await self._machine.sockets.create_server(runner.server, "0.0.0.0", API_PORT)
+        try:
+            yield
+        finally:
+            server.close()
+            server.close_clients()
+            self._addresses.cancel_requests()
+
+    async def _wait_for_others(self, heard: asyncio.Event) -> None:
+        """Wait for the peers' state before this node allocates addresses."""
+        ring, config, timeout_s = self._allocator.ring, self._machine.config, HEAR_S
+        if ring.entries:
+            # They may have taken over what this node owned when it stopped.
+            is_alone = ring.peers() <= {self._name}
+        elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
+            before = {*map(peer_name, self._nodes[: self._nodes.index(self._own)])}
+            if not await wait_for_turn(before, self._mesh, self._allocator, self._changed):
+                self._env.log.warning("a node listed before this one has no addresses yet")
+            return
+        elif config.joins_later and config.name in config.founders:
+            # Their machine may have lost its disk, and must not create a second ring.
+            is_alone, timeout_s = len(config.founders) == len(self._nodes) == 1, TURN_S
+        else:
+            # One proposal for the first ring is enough.
+            is_alone = self._own is self._nodes[0]
+        if not is_alone:
+            await wait_for_event(heard, timeout_s)
+
+    async def _pass_turn(self) -> None:
+        if following := self._nodes[self._nodes.index(self._own) + 1 :]:
+            successor = peer_name(following[0])
+            await pass_turn(successor, self._allocator, self._daemon.update, self._changed)
+
+    # -- what the API asks for ---------------------------------------------------------------------
+
+    def report(self) -> Mapping[str, Any]:
+        """See ``http_api.Router``."""
+        return make_report(self._mesh, self._allocator, self._wall_time())
+
+    def _wall_time(self) -> Callable[[float], float]:
+        offset = self._env.clock.time() - asyncio.get_running_loop().time()
+        return lambda at: at + offset
+
+    def connect(self, peers: Sequence[str], *, replace: bool) -> None:
+        """See ``http_api.Router``."""
+        self._daemon.connect(peers, replace=replace)
+
+    def forget(self, peers: Sequence[str]) -> None:
+        """See ``http_api.Router``."""
+        self._daemon.forget(peers)
+
+    def expose(self, address: Address, *, skip_nat: bool) -> None:
+        """See ``http_api.Router``."""
+        self._dataplane.expose(address, skip_nat=skip_nat)
+
+    # -- what can be seen --------------------------------------------------------------------------
+
+    def reaches(self, node: str) -> bool:
+        """Whether the mesh has a way to the node's peer."""
+        names = (peer_name(each) for each in self._nodes if each.name == node)
+        return any(name in self._mesh.routes.unicast for name in names)
+
+    def imagined_switch(self) -> UserspaceSwitch:
+        """A copy of the router's data plane."""
+        from podwire.agents.weave.node.sandbox_router import ImaginedRouter
+
+        ip, ring = self._machine.config.ip, self._allocator.ring
+        return ImaginedRouter(self._mesh, ring, PORT_DEVICE, ip, runs=self._daemon.gate.is_open)
+
+    def pod_subnets(self) -> Sequence[str]:
+        """The node's ranges of addresses."""
+        ranges = self._allocator.ring.owned_by(self._name)
+        return [f"{format_ip(start)}-{format_ip(end - 1)}" for start, end in ranges]
+
+    def detours(self) -> Mapping[str, str]:
+        """Nodes whose frames another peer passes on."""
+        hops = {peer: hop for peer, hop in self._mesh.routes.unicast.items() if peer != hop}
+        if not hops:
+            return {}
+        names = {peer_name(node): node.name for node in self._nodes}
+        return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """See ``NodeNetwork``."""
+        from podwire.agents.weave.node.sessions import belief, mesh_session, report_message
+
+        def beliefs(source: str) -> Iterator[tuple[str, Belief]]:
+            mesh, now = self._mesh, asyncio.get_running_loop().time()
+            for node in (each for each in self._nodes if each.name not in report.ignored):
+                name = peer_name(node)
+                state = mesh_session(node, mesh.connections.get(name), self._last_error(node), now)
+                yield node.name, belief(mesh, name, state, now)
+
+        report.listen(self._watchers, functools.partial(report_message, report))
+        report.beliefs = beliefs
+
+    def wants(self) -> Sequence[Wants]:
+        """The bridge and its ports, and the connections to the nodes that have not left."""
+        from podwire.agents.weave.node.sessions import mesh_session
+
+        now, owners = asyncio.get_running_loop().time(), self._allocator.ring.peers()
+        sessions = []
+        for node in self._nodes:
+            name = peer_name(node)
+            has_left = owners and name not in owners and name not in self._mesh.routes.unicast
+            if name != self._name and not has_left:
+                connection = self._mesh.connections.get(name)
+                sessions.append(mesh_session(node, connection, self._last_error(node), now))
+        peers = [each["peer"] for each in sessions]
+        sleeve: Tunnel = {"kind": "sleeve", "device": BRIDGE, "port": MESH_PORT, "peers": peers}
+        wants = self._dataplane.wants(PORT_DEVICE)._replace(sessions=sessions, tunnels=[sleeve])
+        npc = Wants(WEAVE_NPC, restart_command(WEAVE_NPC), chains=self._policies.chains())
+        return [wants, npc, self._pods.wants()]
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """Report that the bridge has no address, without which the node routes to no pod."""
+        config = self._machine.config
+        ends = map(parse_address, (question.source or question.address, question.address))
+        is_routed = [each in config.pod_network.pod_cidr for each in ends].count(True) == 1
+        if (
+            self._has_run
+            and is_routed
+            and question.path[-1] == config.name
+            and not self._dataplane.addresses
+        ):
+            cause = (
+                f"The bridge {BRIDGE} of {config.name} has no address ('weave hide'), so the node "
+                "does not route between its pods and other addresses."
+            )
+            command = "podwire", "exec", config.name, "--", "weave", "expose"
+            yield Reason("address-mismatch", cause, "Expose it again", [command])
+
+    def _last_error(self, node: UnderlayEntry) -> str:
+        """Why the last connection to a node ended or could not be opened."""
+        target = self._mesh.targets.by_address.get(f"{node.underlay}:{MESH_PORT}")
+        return self._ended.get(peer_name(node)) or (target.error if target is not None else "")
+
+    def status(self) -> dict[str, Any]:
+        """The peer's name, its connections and the state of its addresses."""
+        return {
+            "name": format_name(self._name),
+            "addresses": ipam_status(ipam_report(self._mesh, self._allocator)),
+            "connections": [
+                {"address": each["Address"], "state": each["State"], "info": each["Info"]}
+                for each in connections_report(self._mesh, self._wall_time())
+            ],
+        }
+
+    def faults(self) -> Sequence[str]:
+        """Nodes that are not reached directly, and a lack of addresses."""
+        faults = [fault for node in self._nodes if (fault := self._fault_of(node))]
+        faults += self._rejections.current(asyncio.get_running_loop().time())
+        if self._allocator.conflict:
+            faults.append(f"addresses: {self._allocator.conflict}")
+        state = ipam_status(ipam_report(self._mesh, self._allocator))
+        return faults if state in ("ready", "idle") else [*faults, f"addresses: {state}"]
+
+    def _fault_of(self, node: UnderlayEntry) -> str:
+        """How a node is reached, and why not directly; "" if it is, or has left."""
+        name = peer_name(node)
+        hop = self._mesh.routes.unicast.get(name)
+        if hop == name:
+            return ""
+        owners = self._allocator.ring.peers()
+        if hop is None and owners and name not in owners:
+            return ""
+        error = self._last_error(node)
+        why = f": {error}" if error else ""
+        if hop is None:
+            return f"{node.name} is unreachable{why}"
+        helper = next((each.name for each in self._nodes if peer_name(each) == hop), "")
+        return f"{node.name} is reachable through {helper or format_name(hop)}{why}"

@@ -1,0 +1,25 @@
+"""The DaemonSet weave-net."""
+
+from __future__ import annotations
+
+from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.agents.weave.network import WEAVE, WEAVE_NPC
+from podwire.agents.weave.node.http_api import PORT
+
+
+def system_pod() -> SystemPod:
+    """Describe the pod: the router, and the policy controller."""
+    probe = {"httpGet": {"host": "127.0.0.1", "path": "/status", "port": PORT}}
+    router = SystemContainer(
+        WEAVE,
+        "docker.io/weaveworks/weave-kube:2.8.1",
+        ("/home/weave/launch.sh",),
+        (WEAVE,),
+        {"readinessProbe": probe, "workingDir": "/home/weave"},
+    )
+    npc = SystemContainer(
+        WEAVE_NPC, "docker.io/weaveworks/weave-npc:2.8.1", ("/usr/bin/launch.sh",), (WEAVE_NPC,)
+    )
+    return SystemPod(
+        "weave-net", {"name": "weave-net"}, "weave-net", (router, npc), skipped=("weave-init",)
+    )

@@ -1,0 +1,190 @@
+"""Takes over the addresses of peers whose Node was deleted, as upstream's kube-utils does.
+
+The API server is queried only about unreachable peers: while all are reachable it is not needed,
+and a Node that was deleted by mistake keeps its addresses as long as its machine runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.weave.core import peer_list
+from podwire.agents.weave.core.mesh.names import format_name
+from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.base.waits import wait_for_event
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES
+from podwire.emulator.kube.client.rest import RestClient
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.weave.node.addresses import Addresses
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+
+    Change = Callable[[Mapping[str, str]], Mapping[str, str] | None]
+
+# Nodes that start together read the list within so long, one after another.
+SPREAD_S: Final = 5.0
+# A node that joins later is in the list before it owns addresses, unless the API server is so slow.
+LIST_WITHIN_S: Final = 5.0
+# How often the Node of an unreachable peer is queried: each peer does it as much
+# more rarely as there are peers.
+POLL_S: Final = 1.0
+RETRY_S: Final = 5.0
+# The pause after another node has changed the list at the same time.
+CONFLICT_S: Final = 0.5
+
+
+class Takeover:
+    """What one peer does; ``is_reached`` reports whether the mesh has a route to a peer.
+
+    ``cluster`` has the names of all Nodes that are known from the start, by those of their peers.
+    """
+
+    def __init__(
+        self,
+        peer: int,
+        cluster: Mapping[int, str],
+        addresses: Addresses,
+        env: RoleEnv,
+        is_reached: Callable[[int], bool],
+    ) -> None:
+        self._peer, self._node = peer, cluster[peer]
+        self._cluster = {format_name(each): node for each, node in cluster.items()}
+        self._addresses = addresses
+        self._env = env
+        self._is_reached = is_reached
+        self._client: RestClient | None = None
+        self._is_listed = asyncio.Event()
+        # Peers that have lost their addresses and are in the list yet.
+        self._taken: set[int] = set()
+        self._peer_gone = asyncio.Event()
+
+    def peer_gone(self) -> None:
+        """A peer is out of reach."""
+        self._peer_gone.set()
+
+    async def until_listed(self) -> None:
+        """Wait until others can find out that this node is gone, if the API server answers."""
+        await wait_for_event(self._is_listed, LIST_WITHIN_S)
+
+    async def run(
+        self, kubeconfig: KubeConfig, servers: ServerNetwork | None, *, at_once: bool
+    ) -> None:
+        """Follow what becomes of other peers until cancelled.
+
+        ``at_once``: no others start at the same time.
+        """
+        rng = self._env.rng
+        async with RestClient(
+            kubeconfig,
+            rng=rng,
+            user_agent="weave-kube-utils",
+            notices=self._env.server(API_SERVER),
+            network=servers,
+        ) as client:
+            self._client = client
+            await asyncio.sleep(0 if at_once else rng.random() * SPREAD_S)
+            while True:
+                try:
+                    await self._work()
+                except (ApiError, ApiUnreachableError) as error:
+                    level = level_of(error)
+                    self._env.log.log(level, "cannot update the peer list: %s", error)
+                    await asyncio.sleep(RETRY_S)
+
+    async def leave(self) -> None:
+        """This node is removed: take it from the list.  Raises ApiError, ApiUnreachableError."""
+        if self._client is not None:
+            await self._change(functools.partial(peer_list.remove, peer=format_name(self._peer)))
+
+    async def _work(self) -> None:
+        """Do what there is to do now, or wait for something."""
+        if not self._is_listed.is_set():
+            own = format_name(self._peer)
+            await self._change(functools.partial(peer_list.add, peer=own, cluster=self._cluster))
+            self._is_listed.set()
+        for peer in sorted(self._taken):
+            await self._change(functools.partial(peer_list.remove, peer=format_name(peer)))
+            self._taken.discard(peer)
+        self._peer_gone.clear()
+        if not self._missing():
+            await self._peer_gone.wait()
+        await asyncio.sleep(self._env.rng.random() * 2 * POLL_S * self._count_reached())
+        if missing := self._missing():
+            nodes = peer_list.nodes_of(_annotations(await self._read()))
+            for peer in missing:
+                node = nodes.get(format_name(peer))
+                if node is not None and await self._is_gone(node):
+                    await self._take_over(peer, node)
+
+    def _missing(self) -> list[int]:
+        """Peers that own addresses and are out of reach."""
+        owners = self._addresses.allocator.ring.peers() - {self._peer}
+        return sorted(peer for peer in owners if not self._is_reached(peer))
+
+    def _count_reached(self) -> int:
+        return sum(map(self._is_reached, self._addresses.allocator.ring.peers() | {self._peer}))
+
+    async def _is_gone(self, node: str) -> bool:
+        """True if there is no such Node, or if it is this one, which had another address before."""
+        assert self._client is not None
+        if node == self._node:
+            return True
+        try:
+            await self._client.get(NODES, "", node)
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+            return True
+        return False
+
+    async def _take_over(self, peer: int, node: str) -> None:
+        name, own = format_name(peer), format_name(self._peer)
+        if await self._change(functools.partial(peer_list.begin_takeover, peer=name, taker=own)):
+            count = self._addresses.take_over(name)
+            self._taken.add(peer)
+            self._env.log_event("addresses taken over", f"{count} from deleted node {node}")
+
+    # -- the ConfigMap -----------------------------------------------------------------------------
+
+    async def _read(self) -> dict[str, Any] | None:
+        assert self._client is not None
+        try:
+            return await self._client.get(CONFIGMAPS, peer_list.NAMESPACE, peer_list.CONFIG_MAP)
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+            return None
+
+    async def _change(self, change: Change) -> bool:
+        """Change the annotations, however often others do; False if ``change`` returns None."""
+        assert self._client is not None
+        while True:
+            found = await self._read()
+            before = _annotations(found)
+            after = change(before)
+            if after is None or after == before:
+                return after is not None
+            document = found or {"apiVersion": "v1", "kind": "ConfigMap"}
+            names = {"namespace": peer_list.NAMESPACE, "name": peer_list.CONFIG_MAP}
+            metadata = {**document.get("metadata", names), "annotations": dict(after)}
+            write = self._client.create if found is None else self._client.update
+            try:
+                await write(CONFIGMAPS, {**document, "metadata": metadata})
+            except ApiError as error:
+                if not (error.is_conflict or error.is_already_exists):
+                    raise
+                await asyncio.sleep(self._env.rng.random() * CONFLICT_S)
+            else:
+                return True
+
+
+def _annotations(document: Mapping[str, Any] | None) -> Mapping[str, str]:
+    found: Mapping[str, str] = ((document or {}).get("metadata") or {}).get("annotations") or {}
+    return found

@@ -1,1 +1,0 @@
-"""The Weave pod network, built on the mesh and its IPAM; may import other agents."""

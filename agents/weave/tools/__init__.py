@@ -1,0 +1,1 @@
+"""What Weave adds to Podwire's tools, such as ``podwire demo``."""
