@@ -14,7 +14,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
-  lint wording types python-types dashboard-types contracts coverage torture judge routing-judge \
+  lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
   conformance clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-quick compiled pure wheel clean
 
@@ -135,6 +135,13 @@ thorough: setup
 coverage: setup
 	$(PYTEST) $(call workers,$(CPUS)) -m "not serial" --timeout 0 --cov --cov-report term --cov-report html \
 	  tests/unit tests/property tests/sim
+
+# One-line bugs in a PACKAGE, or in the lines changed since BASE, that the gate's tests do not catch.
+mutants: JOBS ?= $(CPUS)
+mutants: setup
+	$(BIN)/python -m tests.mutants $(PACKAGE) --jobs $(JOBS) $(if $(BASE),--since $(BASE)) \
+	  $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(SEED),--seed $(SEED)) $(if $(FOLDS),--folds $(FOLDS)) \
+	  $(if $(SUMMARY),--summary) $(if $(TESTS),--tests $(TESTS))
 
 lint: setup wording
 	$(BIN)/ruff check .

@@ -10,7 +10,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
 from podwire.emulator.cluster.client import packet_path
@@ -31,6 +31,10 @@ settings.register_profile(
 # What `make test` runs, because it must finish within minutes; `make thorough` has all examples.
 settings.register_profile("brief", settings.get_profile("whole"), max_examples=25)
 settings.register_profile("quick", settings.get_profile("whole"), max_examples=7)
+# `make mutants` needs the gate's examples, but not the smallest one that fails.
+settings.register_profile(
+    "mutants", settings.get_profile("brief"), phases=[Phase.explicit, Phase.generate]
+)
 # The scheduled CI run: new examples each time, and a failure prints how to reproduce it.
 settings.register_profile(
     "random", settings.get_profile("whole"), derandomize=False, print_blob=True
@@ -91,7 +95,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     if stale := packet_path.inspect().stale:
         raise pytest.UsageError(f"the packet path is stale: {stale}; make compiled, or make pure")
-    if config.getoption("--hypothesis-profile", None) in ("quick", "brief"):
+    if config.getoption("--hypothesis-profile", None) in ("quick", "brief", "mutants"):
         providers._get_local_constants = lambda: providers._local_constants
 
 

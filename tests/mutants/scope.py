@@ -1,0 +1,146 @@
+"""Chooses the lines to mutate, and the test files to run."""
+
+from __future__ import annotations
+
+import random
+import re
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.mutants.mutations import Mutant, find_mutants
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+SOURCE = ("emulator", "agents", "etcd")
+# The gate's tests that run in one process.
+TIERS = ("tests/unit", "tests/property")
+
+# The pure cores whose catch rate CONTRIBUTING.md states.
+CORES = {
+    "gossip": ["agents/gossip/core"],
+    "weave": ["agents/weave/core"],
+    "bird": ["agents/bird/core"],
+    "flannel": ["agents/flannel/core"],
+    "policies": ["agents/networkpolicy/core"],
+    "gateway": [
+        "emulator/kube/gateway",
+        "emulator/userland/gateway/core",
+        "agents/controllers/gateway/core",
+    ],
+    "reach": ["emulator/reach/core"],
+    "diagnosis": ["emulator/diagnosis/core"],
+    "search": ["emulator/testing/search/core"],
+    "kubelet": ["agents/kubelet/core"],
+    "controllers": ["agents/controllers/*/core", "agents/controllers/*/core.py"],
+}
+
+_NEW_FILE = re.compile(r"\+\+\+ b/(.+)")
+_HUNK = re.compile(r"@@ -\S+ \+(\d+)(?:,(\d+))? @@")
+
+
+class ScopeError(Exception):
+    """The arguments name no source code."""
+
+
+def package_mutants(package: str) -> list[Mutant]:
+    """Return the mutants of a directory, a file, or one of the ``CORES``."""
+    files = []
+    for pattern in CORES.get(package, [package]):
+        for path in Path().glob(pattern):
+            files += path.rglob("*.py") if path.is_dir() else [path]
+    if not files:
+        raise ScopeError(f"{package} is no directory or file, and none of: {', '.join(CORES)}")
+    mutants = []
+    for file in sorted(files):
+        mutants += find_mutants(str(file), file.read_text())
+    return mutants
+
+
+def changed_mutants(commit: str) -> list[Mutant]:
+    """Return the mutants of the lines that differ from a commit, including those of new files."""
+    patterns = [f"{directory}/*.py" for directory in SOURCE]
+    diff = _git(
+        "diff", "--unified=0", "--find-renames", "--end-of-options", commit, "--", *patterns
+    )
+    mutants = []
+    for path, lines in changed_lines(diff).items():
+        candidates = find_mutants(path, Path(path).read_text())
+        mutants += [mutant for mutant in candidates if mutant.line in lines]
+    for path in _git("ls-files", "--others", "--exclude-standard", *patterns).splitlines():
+        mutants += find_mutants(path, Path(path).read_text())
+    return mutants
+
+
+def changed_lines(diff: str) -> dict[str, set[int]]:
+    """Return the added lines of each file in a diff without context."""
+    changed: dict[str, set[int]] = {}
+    lines: set[int] = set()
+    for line in diff.splitlines():
+        if file := _NEW_FILE.fullmatch(line):
+            lines = changed.setdefault(file[1], set())
+        elif hunk := _HUNK.match(line):
+            first, count = int(hunk[1]), int(hunk[2] or 1)
+            lines.update(range(first, first + count))
+    return changed
+
+
+def draw(
+    mutants: list[Mutant], *, folds: Collection[int], sample: int | None, seed: int
+) -> list[Mutant]:
+    """Return the mutants in some folds, or a random sample of them, in their original order."""
+    eligible = [mutant for mutant in mutants if mutant.fold in folds]
+    if sample is None or sample >= len(eligible):
+        return eligible
+    indices = random.Random(seed).sample(range(len(eligible)), sample)
+    return [eligible[index] for index in sorted(indices)]
+
+
+def tests_of(paths: Iterable[str]) -> list[str]:
+    """Return the gate's test files that belong to the packages of some source files.
+
+    A test file belongs to a package if it is in the package's directory in ``tests/unit``, or
+    imports the package, itself or through another module of the tests.
+    """
+    packages = {_package(Path(path)) for path in paths}
+    modules = {_dotted("podwire" / package) for package in packages}
+    for helper in Path("tests").rglob("*.py"):
+        if not helper.name.startswith("test_") and _imports(helper, modules, "podwire."):
+            modules.add(_dotted(helper.with_suffix("")))
+    mirrors = [Path("tests/unit", str(package).removeprefix("emulator/")) for package in packages]
+
+    files = []
+    for tier in TIERS:
+        for file in sorted(Path(tier).rglob("test_*.py")):
+            if any(map(file.is_relative_to, mirrors)) or _imports(file, modules, ""):
+                files.append(str(file))
+    return files
+
+
+def _package(file: Path) -> Path:
+    """Return the directory above a file's ``core``, or else the file's own directory."""
+    for directory in file.parents:
+        if directory.name == "core":
+            return directory.parent
+    return file.parent
+
+
+def _dotted(path: Path) -> str:
+    return ".".join(path.parts)
+
+
+def _imports(file: Path, modules: Collection[str], prefix: str) -> bool:
+    """Return whether a file imports from one of those ``modules`` that start with ``prefix``."""
+    wanted = tuple(f"{module}." for module in modules if module.startswith(prefix))
+    for module, names in re.findall(r"^from (\S+) import (.*)", file.read_text(), re.MULTILINE):
+        if any(f"{module}.{name}.".startswith(wanted) for name in names.split(", ")):
+            return True
+    return False
+
+
+def _git(*arguments: str) -> str:
+    result = subprocess.run(["git", *arguments], capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise ScopeError(result.stderr.strip())
+    return result.stdout
