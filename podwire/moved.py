@@ -397,6 +397,7 @@ LATER: Final = (
     ("emulator.diagnosis.core.routing.obstacle", "emulator.diagnosis.core.obstacle"),
     ("emulator.diagnosis.core.datapath.places", "emulator.diagnosis.core.places"),
     ("emulator.reach.inputs.syntax", "emulator.kube.manifests.reader"),
+    ("emulator.reach.world", "emulator.reach.blueprint"),
     ("emulator.diagnosis.core.routing.reach", "emulator.diagnosis.core.reach"),
     ("emulator.diagnosis.core.reach", "emulator.diagnosis.core.survey"),
     (

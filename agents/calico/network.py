@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
+    from podwire.agents.networkpolicy.core.flows import Flow, PolicyProblem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.agents.pod_network.manifests import ManifestKind
@@ -344,7 +344,9 @@ class Calico(Network):
         return list(rulings(flow, objects))
 
     @classmethod
-    def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
+    def policy_problems(
+        cls, objects: Mapping[str, Sequence[dict[str, Any]]]
+    ) -> Sequence[PolicyProblem]:
         """Peers that are not emulated, missing tiers and equal priorities."""
         from podwire.agents.calico.tools.policy_problems import problems
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
     from pathlib import Path
 
-    from podwire.agents.networkpolicy.core.flows import Flow, Problem, Ruling
+    from podwire.agents.networkpolicy.core.flows import Flow, PolicyProblem, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network.command_line import Demo
     from podwire.agents.pod_network.manifests import ManifestKind
@@ -222,7 +222,9 @@ class Network:
         return ()
 
     @classmethod
-    def policy_problems(cls, objects: Mapping[str, Sequence[dict[str, Any]]]) -> Sequence[Problem]:
+    def policy_problems(
+        cls, objects: Mapping[str, Sequence[dict[str, Any]]]
+    ) -> Sequence[PolicyProblem]:
         """Return what ``podwire diagnose`` reports about the network's own kinds of policies."""
         return ()
 

@@ -118,7 +118,7 @@ def _targets(lab: Lab, question: Question) -> list[str]:
         return [f"{rest.removeprefix('service/')}.{namespace}:{port}"]
     if name.count("/") == 2 or rest.startswith("cronjob/"):
         ends = (each for each in lab.ends if each.name == f"{namespace}/{rest}")
-        if found := [f"{format_ip(e.places[0].address)}:{port}" for e in ends][:MAX_CLIENTS]:
+        if found := [f"{format_ip(e.locations[0].address)}:{port}" for e in ends][:MAX_CLIENTS]:
             return found
     return [question.target]
 
@@ -176,7 +176,7 @@ def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
 
 
 def _is_api(lab: Lab, traced: Traced) -> bool:
-    server = lab.world.cluster["controlPlane"]
+    server = lab.blueprint.cluster["controlPlane"]
     connects = traced.attempt.made_for("connect")
     return any(each.receiver == (server["ip"], server["port"]) for each in connects)
 

@@ -8,7 +8,7 @@ from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.reach.core.ends import End, Place
+from podwire.emulator.reach.core.ends import End, EndLocation
 from podwire.emulator.reach.core.needs import bound_accounts, callbacks
 from podwire.emulator.reach.core.ranges import SCTP_PORTS, Ranges, port_number, ports_text
 from podwire.emulator.reach.core.report import ReachFinding
@@ -59,7 +59,9 @@ def _without_dns(survey: Survey) -> Iterator[ReachFinding]:
 async def _webhooks(survey: Survey, called: set[tuple[str, int]]) -> AsyncIterator[ReachFinding]:
     """Call each webhook from the API server's node, and add its Service's port to ``called``."""
     lab = survey.lab
-    places = [Place(k, parse_ip(v)) for k, v in lab.nodes.items() if k == lab.world.api_node]
+    places = [
+        EndLocation(k, parse_ip(v)) for k, v in lab.nodes.items() if k == lab.blueprint.api_node
+    ]
     for each in callbacks(each.object for each in lab.inputs.documents) if places else ():
         name, number = service_name(each.namespace, each.service), port_number("tcp", each.port)
         frontend = next((e for e in survey.frontends.get(name, ()) if e.number == number), None)

@@ -29,11 +29,11 @@ from podwire.emulator.diagnosis.walker import MAX_FLOWS, Walker
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.reach.blueprint.install import why_not_ready
 from podwire.emulator.reach.core.conditions import Firewall, whole_blocks
-from podwire.emulator.reach.core.ends import RESERVED, End, Place, merged, workload_of
+from podwire.emulator.reach.core.ends import RESERVED, End, EndLocation, merged, workload_of
 from podwire.emulator.reach.core.ranges import prefix, union
 from podwire.emulator.reach.outside import MACHINE, Outside
-from podwire.emulator.reach.world.install import why_not_ready
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,10 +43,10 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.reach.blueprint.plan import Blueprint
     from podwire.emulator.reach.core.conditions import Direction, Side
     from podwire.emulator.reach.inputs.model import Inputs
     from podwire.emulator.reach.outage import Outage
-    from podwire.emulator.reach.world.plan import World
 
 Progress = Callable[[str], None]
 # An object's name, with or without its namespace.
@@ -57,7 +57,7 @@ class Scenario(NamedTuple):
     """The user's objects, the cluster that was planned for them, and the nodes that will fail."""
 
     inputs: Inputs
-    world: World
+    blueprint: Blueprint
     outage: Outage
 
 
@@ -73,15 +73,15 @@ class Lab:
         outside: Outside | None,
     ) -> None:
         self.cluster, self.api, self.scenario, self.evidence = cluster, api, scenario, evidence
-        self.inputs, self.world, self.outage = scenario
+        self.inputs, self.blueprint, self.outage = scenario
         self.status = cluster.status()
         hosts = {each.name: each for each in cluster.nodes if each.name in evidence.nodes}
         client = hosts.pop(MACHINE)
         self._kernels = {name: each.node.kernel for name, each in hosts.items()}
         # The addresses of the nodes that work.
         self.nodes = {name: each.address for name, each in hosts.items()}
-        is_down = self.outage.stops_api and self.world.api_node not in self.nodes
-        self.why_api_is_down = f"the API server's node {self.world.api_node} is down" * is_down
+        is_down = self.outage.stops_api and self.blueprint.api_node not in self.nodes
+        self.why_api_is_down = f"the API server's node {self.blueprint.api_node} is down" * is_down
         # To a walker, a machine without a name drops every frame.
         named = [e if e["name"] in hosts else {**e, "name": ""} for e in self.status["nodes"]]
         self._walked = cast("ClusterStatus", {**self.status, "nodes": named})
@@ -93,7 +93,7 @@ class Lab:
         self.ends = merged([*map(self._end_of, pods)])
         self.by_address: dict[int, list[End]] = defaultdict(list)
         for end in self.ends:
-            for place in end.places:
+            for place in end.locations:
                 self.by_address[place.address].append(end)
         self._names = {
             name: workload_of(pod) or "cluster DNS"
@@ -102,15 +102,15 @@ class Lab:
             for name in (name_of(pod), label(pod))
         }
         self.workloads = {*map(workload_of, evidence.all("Pod"))} - {""}
-        templates = (dig(each, "spec", "template") or each for each in self.world.objects)
+        templates = (dig(each, "spec", "template") or each for each in self.blueprint.objects)
         # Whether the input chooses a node for any pod; otherwise the scheduler has placed all.
         self.has_placement = any(dig(each, "spec", "nodeName") for each in templates)
         self.has_policies = any(e.object["kind"].endswith("Policy") for e in self.inputs.documents)
-        dns = services_at(self.world.cluster["kubelet"].get("clusterDNS", ""), evidence)
+        dns = services_at(self.blueprint.cluster["kubelet"].get("clusterDNS", ""), evidence)
         servers = (pod for each in dns for pod in selected_pods(each, evidence))
         self.is_dns_unknown = any(map(self.is_unknown, servers))
-        own = (*self.world.pod_ranges, Prefix.parse(evidence.service_cidr))
-        nodes = Prefix.parse(self.world.cluster["nodeNetwork"]["cidr"].partition(",")[0])
+        own = (*self.blueprint.pod_ranges, Prefix.parse(evidence.service_cidr))
+        nodes = Prefix.parse(self.blueprint.cluster["nodeNetwork"]["cidr"].partition(",")[0])
         # Those of pods and Services.  Where they share a range with machines, so may other hosts.
         self.ranges = union(prefix(*each) for each in own)
         self.own_ranges = self.ranges - prefix(*nodes)
@@ -142,16 +142,16 @@ class Lab:
 
     def _end_of(self, pod: Object) -> End:
         node, address = self._node_of(pod), parse_ip(pod["status"]["podIP"])
-        end = End(workload_of(pod), [Place(node, address)], (address,), pod)
+        end = End(workload_of(pod), [EndLocation(node, address)], (address,), pod)
         end.is_unknown, root = self.is_unknown(pod), self._kernels[node].root
         if end.is_host:
             end.addresses += tuple(each.ip for each in root.addrs() if each.scope == "global")
         else:
-            place = end.places[0]
+            place = end.locations[0]
             end.ingress, end.egress = self._side(place, "ingress"), self._side(place, "egress")
         return end
 
-    def _side(self, place: Place, direction: Direction) -> Side:
+    def _side(self, place: EndLocation, direction: Direction) -> Side:
         route = self._kernels[place.node].root.main.lookup(place.address)
         assert route is not None
         side = self._firewalls[place.node].side(direction, route.dev, place.address)
@@ -163,7 +163,7 @@ class Lab:
         """Find the addresses that the cluster uses, and route them from the outside."""
         evidence, nodes = self.evidence, {k: parse_ip(v) for k, v in self.nodes.items()}
         hops = {e.ip: nodes[name] for name, k in self._kernels.items() for e in k.root.addrs()}
-        hops |= {each.address: nodes[each.node] for end in self.ends for each in end.places}
+        hops |= {each.address: nodes[each.node] for end in self.ends for each in end.locations}
         used, endpoints = {*evidence.topology.by_address}, set()
         for service in evidence.all("Service"):
             own = endpoints_of(service, None, evidence)

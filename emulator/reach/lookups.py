@@ -34,7 +34,7 @@ async def failed_lookups(lab: Lab) -> dict[End, str]:
     async def look_up(end: End) -> LookupOutcome | None:
         assert end.pod is not None
         pod = namespace_of(end.pod), name_of(end.pod)
-        async with slots, NodeClient(controls[end.places[0].node], lab.cluster.control) as node:
+        async with slots, NodeClient(controls[end.locations[0].node], lab.cluster.control) as node:
             return await node.probe_lookup(*pod, NAME, hosts_only=False, timeout_s=TIMEOUT_S)
 
     outcomes = zip(ends, await asyncio.gather(*map(look_up, ends)), strict=True)
@@ -60,7 +60,7 @@ async def _cause(lab: Lab, end: End, outcome: LookupOutcome | None) -> str:
     if not policy.startswith("ClusterFirst"):
         return f"with dnsPolicy {policy}, it asks {', '.join(servers)} instead of cluster DNS"
     if outcome["error"] in UNANSWERED and address_or_none(servers[0]) is not None:
-        query = flow(end.places[0], servers[0], port_number("udp", DNS_PORT))
+        query = flow(end.locations[0], servers[0], port_number("udp", DNS_PORT))
         lookup = Lookup(NAME, "dns", (), (), outcome["error"], servers, tuple(outcome["search"]))
         for path in (await lab.walk([query], lambda _: None))[query]:
             if path.has_failed:

@@ -9,20 +9,20 @@ from podwire.emulator.base.text.phrases import abridged
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from podwire.emulator.reach.blueprint.plan import Blueprint
     from podwire.emulator.reach.inputs.model import Inputs
-    from podwire.emulator.reach.world.plan import World
 
 # The dump of a cluster has a log file for each pod.
 MAX_FILES: Final = 20
 
 
-def notes_of(inputs: Inputs, world: World) -> Iterator[str]:
+def notes_of(inputs: Inputs, blueprint: Blueprint) -> Iterator[str]:
     """Yield one sentence for each."""
     for each in inputs.unenforced:
         name = "/".join(filter(None, (each.namespace, each.name)))
         yield f"{each.kind} {name} is not enforced: {each.reason.removesuffix('.')}."
     yield from inputs.warnings
-    yield from world.assumptions
+    yield from blueprint.assumptions
     if inputs.skipped_files:
         yield f"Skipped files that are not manifests: {abridged(inputs.skipped_files, MAX_FILES)}."
     if kinds := sorted(inputs.skipped_kinds.items()):

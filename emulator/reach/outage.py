@@ -13,8 +13,8 @@ from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.reach.world.cluster_file import ROLE_LABELS
-from podwire.emulator.reach.world.install import settle
+from podwire.emulator.reach.blueprint.cluster_file import ROLE_LABELS
+from podwire.emulator.reach.blueprint.install import settle
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
-    from podwire.emulator.reach.world.plan import World
+    from podwire.emulator.reach.blueprint.plan import Blueprint
 
 ZONE: Final = "topology.kubernetes.io/zone"
 _UNREACHABLE: Final = "node.kubernetes.io/unreachable"
@@ -42,22 +42,22 @@ class Outage(NamedTuple):
     notes: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, selections: Sequence[str], world: World) -> Outage:
+    def of(cls, selections: Sequence[str], blueprint: Blueprint) -> Outage:
         """Return the outage of each ``zone=NAME`` and ``node=NAME``; raises UsageError."""
-        every = [e for e in load_spec(json.dumps(world.cluster)).nodes if not e.is_client]
-        nodes = frozenset(name for each in selections for name in _selected(each, every, world))
+        every = [e for e in load_spec(json.dumps(blueprint.cluster)).nodes if not e.is_client]
+        nodes = frozenset(name for each in selections for name in _selected(each, every, blueprint))
         if not (left := [each for each in every if each.name not in nodes]):
             raise UsageError("--without: no node would be left")
-        if world.api_node not in nodes:
+        if blueprint.api_node not in nodes:
             return cls(nodes)
         if any(each.labels.keys() & ROLE_LABELS for each in left):
             return cls(nodes, False, ("The other control plane nodes are assumed to take over.",))
         return cls(nodes, True, ("No control plane is left, so no pod or endpoint is replaced.",))
 
-    def prepared(self, world: World) -> World:
-        """Return the world in which the cluster reacts to this outage as the real one would."""
+    def prepared(self, blueprint: Blueprint) -> Blueprint:
+        """Return the blueprint in which the cluster reacts to this outage as the real one would."""
         timings = {"timings": {"notReadyAfter": "24h"}} if self.stops_api else {}
-        return replace(world, cluster=world.cluster | timings)
+        return replace(blueprint, cluster=blueprint.cluster | timings)
 
     async def cause(self, cluster: VirtualCluster, api: RestClient) -> None:
         """Return when the nodes are down, and their pods are evicted and replaced."""
@@ -74,11 +74,11 @@ class Outage(NamedTuple):
         raise PodwireError(f"the pods were not evicted within {EVICTION_WITHIN_S / 60:g} minutes")
 
 
-def _selected(selection: str, nodes: Sequence[NodeSpec], world: World) -> list[str]:
+def _selected(selection: str, nodes: Sequence[NodeSpec], blueprint: Blueprint) -> list[str]:
     kind, _, name = selection.partition("=")
     if kind not in ("zone", "node") or not name:
         raise UsageError(f"--without: expected zone=NAME or node=NAME, got {selection!r}")
-    name = world.node_names.get(name, name) if kind == "node" else name
+    name = blueprint.node_names.get(name, name) if kind == "node" else name
     values = {e.name: e.labels.get(ZONE, e.zone) if kind == "zone" else e.name for e in nodes}
     if found := [node for node, value in values.items() if value == name]:
         return found

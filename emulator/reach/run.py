@@ -21,6 +21,8 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.reach.answers import answer
+from podwire.emulator.reach.blueprint.install import install
+from podwire.emulator.reach.blueprint.plan import plan
 from podwire.emulator.reach.core.flows import questions_of
 from podwire.emulator.reach.core.ranges import union
 from podwire.emulator.reach.core.table import Table
@@ -31,8 +33,6 @@ from podwire.emulator.reach.notes import notes_of
 from podwire.emulator.reach.outage import Outage
 from podwire.emulator.reach.result import Reachability
 from podwire.emulator.reach.survey import Survey
-from podwire.emulator.reach.world.install import install
-from podwire.emulator.reach.world.plan import plan
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -162,20 +162,20 @@ def run(request: Request, progress: Progress) -> Reachability:
 
 
 def _scenario(inputs: Inputs, settings: Mapping[str, Any], without: Sequence[str]) -> Scenario:
-    world = plan(inputs, settings)
-    outage = Outage.of(without, world) if without else Outage()
-    return Scenario(inputs, outage.prepared(world), outage)
+    blueprint = plan(inputs, settings)
+    outage = Outage.of(without, blueprint) if without else Outage()
+    return Scenario(inputs, outage.prepared(blueprint), outage)
 
 
 @contextlib.asynccontextmanager
 async def _running(simulated: World, scenario: Scenario, progress: Progress) -> AsyncGenerator[Lab]:
     progress("starting the cluster")
-    spec = load_spec(json.dumps(scenario.world.cluster))
+    spec = load_spec(json.dumps(scenario.blueprint.cluster))
     with tempfile.TemporaryDirectory(prefix="podwire-reach-") as directory:
         cluster = await VirtualCluster.start(simulated, spec, Path(directory))
         try:
             async with cluster.make_client() as api:
-                await install(scenario.world, api, progress)
+                await install(scenario.blueprint, api, progress)
                 yield await Lab.of(cluster, api, scenario)
         finally:
             await cluster.stop()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.packet import DropReason
-from podwire.emulator.reach.core.ends import End, Place, regions, routes
+from podwire.emulator.reach.core.ends import End, EndLocation, regions, routes
 from podwire.emulator.reach.core.matrix import Matrix
 from podwire.emulator.reach.core.ranges import ALL_PORTS, NONE, SCTP_PORTS, Ranges
 from podwire.emulator.reach.core.services import API_SERVER, flow, frontends
@@ -57,7 +57,7 @@ class Survey:
         first, last = max(spans, key=lambda each: each[1] - each[0])
         address = min(first + 1, last)
         self.lab.add_outside(address)
-        return End("", [Place(MACHINE, address)], (address,), region=region)
+        return End("", [EndLocation(MACHINE, address)], (address,), region=region)
 
     async def run(self) -> None:
         """Fill the table."""
@@ -158,7 +158,10 @@ class Survey:
             or frontend.is_node_port
         ):
             return False
-        served = {self.lab.world.api_node, *(p.node for end in frontend.pods for p in end.places)}
+        served = {
+            self.lab.blueprint.api_node,
+            *(p.node for end in frontend.pods for p in end.locations),
+        }
         return not self.lab.has_placement and not served.issuperset(self.lab.nodes)
 
     async def cause(self, closed: Connection) -> str:

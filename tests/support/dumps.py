@@ -1,11 +1,11 @@
-"""Builds the objects of manifests and dumps, for the tests of ``reach.world``."""
+"""Builds the objects of manifests and dumps, for the tests of ``reach.blueprint``."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from podwire.emulator.reach.blueprint.plan import Blueprint, plan
 from podwire.emulator.reach.inputs.reader import read
-from podwire.emulator.reach.world.plan import World, plan
 
 Object = dict[str, Any]
 VERSIONS = {
@@ -16,7 +16,7 @@ VERSIONS = {
 }
 
 
-def world_of(*objects: Any, file: Object | None = None) -> World:
+def blueprint_of(*objects: Any, file: Object | None = None) -> Blueprint:
     return plan(read(objects), file)
 
 

@@ -8,7 +8,7 @@ from podwire.agents.calico.felix.core.entities import policy_selector
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import origin_of
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of, spec_of
 from podwire.agents.calico.tools.policy_rulings import described, label_sets, policies_with_tiers
-from podwire.agents.networkpolicy.core.flows import End, Problem
+from podwire.agents.networkpolicy.core.flows import End, PolicyProblem
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.cluster_policy.kinds import GROUP, PEERS, RESOURCES
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 MAX_LISTED: Final = 3
 
 
-def problems(objects: Objects) -> Iterator[Problem]:
+def problems(objects: Objects) -> Iterator[PolicyProblem]:
     """Yield peers that are not emulated, tiers that do not exist, and equal priorities."""
     for kind in (each.kind for each in RESOURCES):
         for policy in objects.get(f"{kind}.{GROUP}", ()):
             if found := unenforced(policy):
                 cause = f"{kind} {name_of(policy)}: {'; '.join(found[:MAX_LISTED])}."
                 remedy = "Select these peers by their addresses, with networks."
-                yield Problem("policy-unenforced", cause, remedy, (kind, name_of(policy), ""))
+                yield PolicyProblem("policy-unenforced", cause, remedy, (kind, name_of(policy), ""))
     peers: dict[tuple[Tier, int], list[Policy]] = {}
     for policy, tier in policies_with_tiers(objects):
         if tier.is_missing:
@@ -41,7 +41,7 @@ def problems(objects: Objects) -> Iterator[Problem]:
                 "evaluated after all other tiers."
             )
             remedy = f"Create the Tier {tier.name}, or correct spec.tier of the policy."
-            yield Problem("policy-tier-missing", cause, remedy, _subject(policy, tier))
+            yield PolicyProblem("policy-tier-missing", cause, remedy, _subject(policy, tier))
         elif origin_of(name_of(policy)):
             peers.setdefault((tier, spec_of(policy).get("order", 0)), []).append(policy)
     ties = {key: policies for key, policies in peers.items() if len(policies) > 1}
@@ -56,7 +56,9 @@ def problems(objects: Objects) -> Iterator[Problem]:
             )
             remedy = "Give each a different priority; Calico evaluates them by kind and name."
             is_harmless = len(_actions(tied, direction)) == 1
-            yield Problem("policy-overlap", cause, remedy, _subject(tied[0], tier), is_harmless)
+            yield PolicyProblem(
+                "policy-overlap", cause, remedy, _subject(tied[0], tier), is_harmless
+            )
 
 
 def _subject(policy: Policy, tier: Tier) -> tuple[str, str, str]:

@@ -20,7 +20,7 @@ from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.tiers import DEFAULT, Tier, read_tier, resolve_tiers, tier_name
 from podwire.agents.calico.resources.unenforced import applies_to_workloads
 from podwire.agents.networkpolicy.core import flows
-from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.agents.networkpolicy.core.flows import Ruling, UnmetCondition, distance, labels_text
 from podwire.emulator.base.commands import Command
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.net.stack.ip.family import FAMILIES
@@ -146,7 +146,7 @@ def label_sets(end: End, objects: Objects) -> Iterator[Mapping[str, str]]:
 
 def _misses(
     rule: PolicyRule, written: Mapping[str, Any], flow: Flow, labels: Labels
-) -> Iterator[Miss]:
+) -> Iterator[UnmetCondition]:
     wanted, excluded = (_PROTOCOLS.get(each, each) for each in (rule.protocol, rule.not_protocol))
     protocol = flow.protocol.upper()
     remedy = f"Allow {flow.port_text}"
@@ -154,9 +154,9 @@ def _misses(
     echoes = ((echo, None), (echo, 0))
     if wanted not in ("", flow.protocol) or excluded == flow.protocol:
         text = wanted.upper() or f"protocols other than {protocol}"
-        yield Miss(3, text, f"the packet is {protocol}", remedy)
+        yield UnmetCondition(3, text, f"the packet is {protocol}", remedy)
     elif rule.icmp not in (None, *echoes) or rule.not_icmp in echoes:
-        yield Miss(
+        yield UnmetCondition(
             2, "other ICMP types", f"an echo request has type {echo}", f"Allow ICMP type {echo}"
         )
     for side, word, entity, end, sets in (
@@ -169,18 +169,22 @@ def _misses(
         ):
             ports = ", ".join(entity.ports) or f"other than {', '.join(entity.not_ports)}"
             found = f"the packet has {side} port {end.port}"
-            yield Miss(2.2, f"{word} port {ports}", found, f"Allow {side} port {end.port}")
+            yield UnmetCondition(
+                2.2, f"{word} port {ports}", found, f"Allow {side} port {end.port}"
+            )
 
 
 def _address_misses(
     entity: EntityRule, written: Mapping[str, Any], word: str, end: End, labels: LabelSets
-) -> Iterator[Miss]:
+) -> Iterator[UnmetCondition]:
     if (entity.nets and not any(map(end.is_in, entity.nets))) or any(
         map(end.is_in, entity.not_nets)
     ):
         nets = ", ".join(entity.nets) or "addresses"
         nets += f" except {', '.join(entity.not_nets)}" if entity.not_nets else ""
-        yield Miss(2, f"{word} {nets}", f"{end.name} has the address {end.ip}", f"Allow {end.ip}")
+        yield UnmetCondition(
+            2, f"{word} {nets}", f"{end.name} has the address {end.ip}", f"Allow {end.ip}"
+        )
     found = f"{end.name} is not a pod"
     if end.pod is not None:
         found = f"{end.name} has {labels_text(end.labels)} in namespace {end.namespace}"
@@ -188,9 +192,9 @@ def _address_misses(
     if entity.selector is not None and not any(map(entity.selector.matches, labels)):
         terms = " and ".join(f'{key} "{written[key]}"' for key in _SELECTORS if written.get(key))
         also = "" if end.pod else ", nor in such a network set"
-        yield Miss(2, f"{word} {terms}", found + also, remedy)
+        yield UnmetCondition(2, f"{word} {terms}", found + also, remedy)
     if entity.not_selector is not None and any(map(entity.not_selector.matches, labels)):
-        yield Miss(1, f'{word} notSelector "{written["notSelector"]}"', found, remedy)
+        yield UnmetCondition(1, f'{word} notSelector "{written["notSelector"]}"', found, remedy)
 
 
 def _has_port(ports: Sequence[str], end: End, protocol: str) -> bool:

@@ -74,7 +74,7 @@ class Flow(NamedTuple):
         return f"{self.protocol.upper()} port {port}" if port else self.protocol.upper()
 
 
-class Miss(NamedTuple):
+class UnmetCondition(NamedTuple):
     """A condition of a rule that a flow does not meet.
 
     ``wanted`` continues "the policy allows only".  The rule with the smallest sum of ``distance``
@@ -100,7 +100,7 @@ class Tier(NamedTuple):
 DEFAULT_TIER: Final = Tier()
 
 
-class Problem(NamedTuple):
+class PolicyProblem(NamedTuple):
     """A finding of a network about its policies; ``subject`` is a kind, name and namespace."""
 
     kind: str
@@ -108,6 +108,10 @@ class Problem(NamedTuple):
     remedy: str
     subject: tuple[str, str, str]
     is_note: bool = False
+
+
+# The name under which networks of other packages may have imported it.
+Problem = PolicyProblem
 
 
 class Ruling(NamedTuple):
@@ -126,7 +130,7 @@ class Ruling(NamedTuple):
     show_command: str
     action: Literal["allow", "deny", "pass", ""] = ""
     rule: int = 0
-    misses: tuple[Miss, ...] = ()
+    misses: tuple[UnmetCondition, ...] = ()
     rank: float = 0
     order: str = ""
     tier: Tier = DEFAULT_TIER
@@ -141,7 +145,7 @@ class Ruling(NamedTuple):
         return f"{self.kind} {prefix}{self.name}"
 
 
-def distance(misses: tuple[Miss, ...]) -> float:
+def distance(misses: tuple[UnmetCondition, ...]) -> float:
     """Return how far a rule is from matching."""
     return sum(each.distance for each in misses)
 

@@ -6,7 +6,7 @@ from difflib import get_close_matches
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.agents.networkpolicy.core.flows import Ruling, UnmetCondition, distance, labels_text
 from podwire.agents.networkpolicy.core.model import Block
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text.phrases import listed
@@ -70,12 +70,14 @@ def _described(plural: str, selector: Labels) -> str:
     return f"{plural} with {text}" if selector.parsed.requirements else f"all {plural}"
 
 
-def _pod_misses(peer: Pods, flow: Flow) -> Iterator[Miss]:
+def _pod_misses(peer: Pods, flow: Flow) -> Iterator[UnmetCondition]:
     end, spaces, space_labels = flow.peer, peer.namespaces, flow.peer.namespace_labels or {}
     where = _described("namespaces", spaces) if spaces else f"namespace {flow.own.namespace}"
     wanted = f"{flow.preposition} {_described('pods', peer.labels)} in {where}"
     if end.pod is None:
-        yield Miss(_FAR, wanted, f"{end.name} is not on the pod network, so no selector matches it")
+        yield UnmetCondition(
+            _FAR, wanted, f"{end.name} is not on the pod network, so no selector matches it"
+        )
         return
     of_pod, of_namespace = peer.labels.unmet(end.labels), spaces and spaces.unmet(space_labels)
     # Selectors in one entry must both match, although they are often meant as alternatives.
@@ -83,11 +85,13 @@ def _pod_misses(peer: Pods, flow: Flow) -> Iterator[Miss]:
     is_half = has_both and bool(of_pod) != bool(of_namespace)
     wanted += " (one entry, so both must match)" if is_half else ""
     if spaces is None and end.namespace != flow.own.namespace:
-        yield Miss(_OTHER if of_pod else _SLIP, wanted, f"{end.name} is in {end.namespace}")
+        yield UnmetCondition(
+            _OTHER if of_pod else _SLIP, wanted, f"{end.name} is in {end.namespace}"
+        )
     if spaces and of_namespace:
         has = relevant_labels(spaces, space_labels)
         found = f"{end.name} is in namespace {end.namespace}, which has {has}"
-        yield Miss(_PORT if is_half else _OTHER + 0.1, wanted, found)
+        yield UnmetCondition(_PORT if is_half else _OTHER + 0.1, wanted, found)
     if of_pod:
         is_close = all(
             term.operator == "in"
@@ -95,22 +99,22 @@ def _pod_misses(peer: Pods, flow: Flow) -> Iterator[Miss]:
             for term in of_pod
         )
         found = f"{end.name} has {relevant_labels(peer.labels, end.labels)}"
-        yield Miss(_SLIP if is_close else _OTHER + (len(of_pod) - 1) / 10, wanted, found)
+        yield UnmetCondition(_SLIP if is_close else _OTHER + (len(of_pod) - 1) / 10, wanted, found)
 
 
-def _block_misses(block: Block, end: End, word: str) -> Iterator[Miss]:
+def _block_misses(block: Block, end: End, word: str) -> Iterator[UnmetCondition]:
     wanted, found = f"{word} {block.cidr}", f"{end.name} has the address {end.ip}"
     if (version := ip_address(end.ip).version) != block.version:
         found += f", and an IPv{block.version} ipBlock matches no IPv{version} address"
         # A block of the right version is the likelier mistake, unless this one allows everything.
-        yield Miss(_SLIP if block.cidr.endswith("/0") else _FAR - 0.4, wanted, found)
+        yield UnmetCondition(_SLIP if block.cidr.endswith("/0") else _FAR - 0.4, wanted, found)
     elif not end.is_in(block.cidr):
-        yield Miss(_FAR - 0.5 if end.pod else _OTHER, wanted, found)
+        yield UnmetCondition(_FAR - 0.5 if end.pod else _OTHER, wanted, found)
     elif excepted := next(filter(end.is_in, block.excepted), None):
-        yield Miss(_SLIP, f"{wanted} except {excepted}", found)
+        yield UnmetCondition(_SLIP, f"{wanted} except {excepted}", found)
 
 
-def _port_misses(ports: Sequence[Port], flow: Flow, *, has_peer: bool) -> Iterator[Miss]:
+def _port_misses(ports: Sequence[Port], flow: Flow, *, has_peer: bool) -> Iterator[UnmetCondition]:
     end, texts, found = flow.destination, [], f"the packet is for {flow.port_text}"
     for protocol, port, last in ports:
         number = end.port_named(port, protocol) if isinstance(port, str) else port
@@ -126,4 +130,4 @@ def _port_misses(ports: Sequence[Port], flow: Flow, *, has_peer: bool) -> Iterat
         is_meant = end.port == DNS_PORT if is_for_dns else has_peer
         if flow.protocol == "icmp":
             found = "a rule with ports never matches ICMP"
-        yield Miss(_PORT if is_meant else _FAR, f"on {listed(texts, MAX_LISTED)}", found)
+        yield UnmetCondition(_PORT if is_meant else _FAR, f"on {listed(texts, MAX_LISTED)}", found)

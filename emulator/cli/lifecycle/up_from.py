@@ -23,10 +23,10 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.reach.blueprint.install import install, why_not_ready
+from podwire.emulator.reach.blueprint.plan import plan
 from podwire.emulator.reach.inputs.reader import read
 from podwire.emulator.reach.notes import notes_of
-from podwire.emulator.reach.world.install import install, why_not_ready
-from podwire.emulator.reach.world.plan import plan
 
 if TYPE_CHECKING:
     import argparse
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.request import Request
     from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
-    from podwire.emulator.reach.world.plan import World
+    from podwire.emulator.reach.blueprint.plan import Blueprint
 
 # The options that the plan depends on, with their fields in the cluster file.
 _FIELDS: Final = {
@@ -51,16 +51,16 @@ _NETWORK_FIELDS: Final = {"network": "type", "pod_cidr": "podCIDR"}
 def run_from(request: Request, args: argparse.Namespace, started_at: float) -> int:
     """Start a new cluster for ``args.sources``; a cluster that rejects them is removed."""
     inputs = read(args.sources)
-    world = plan(inputs, _with_options(parse_cluster_file(request.text), request))
-    for note in notes_of(inputs, world):
+    blueprint = plan(inputs, _with_options(parse_cluster_file(request.text), request))
+    for note in notes_of(inputs, blueprint):
         print(printable(note), flush=True)
     applied = {option: DEFAULTS[option] for option in (*_FIELDS, *_NETWORK_FIELDS)}
-    request = request._replace(text=json.dumps(world.cluster), **applied)
+    request = request._replace(text=json.dumps(blueprint.cluster), **applied)
     failures: list[UsageError] = []
 
     def load(cluster: ClusterPlan) -> None:
         try:
-            asyncio.run(_load(world, cluster.kubeconfig))
+            asyncio.run(_load(blueprint, cluster.kubeconfig))
         except UsageError as error:
             failures.append(error)
             os.kill(os.getpid(), signal.SIGTERM)
@@ -73,7 +73,7 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
     def load_detached(signals: StopSignals) -> None:
         directory = ClusterDirectory(spec.name)
         try:
-            signals.run(_load(world, directory.path / "kubeconfig"))
+            signals.run(_load(blueprint, directory.path / "kubeconfig"))
         except BaseException:
             end_cluster(directory)
             raise
@@ -104,11 +104,11 @@ def _with_options(file: dict[str, Any], request: Request) -> dict[str, Any]:
     return file
 
 
-async def _load(world: World, kubeconfig: Path) -> None:
-    print(f"Creating {counted(len(world.objects), 'object')} …", flush=True)
+async def _load(blueprint: Blueprint, kubeconfig: Path) -> None:
+    print(f"Creating {counted(len(blueprint.objects), 'object')} …", flush=True)
     async with RestClient(KubeConfig.from_file(kubeconfig), user_agent="podwire-up") as api:
-        await install(world, api, lambda _: None)
+        await install(blueprint, api, lambda _: None)
         pods = (await api.list(PODS)).items
     for pod in (each for each in pods if not is_true(each, "Ready")):
         print(printable(f"Pod {key_of(pod)} is not ready: {why_not_ready(pod)}"))
-    print(f"Loaded {counted(len(world.workloads), 'workload')} as stand-ins.", flush=True)
+    print(f"Loaded {counted(len(blueprint.workloads), 'workload')} as stand-ins.", flush=True)

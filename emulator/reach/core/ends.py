@@ -32,7 +32,7 @@ RESERVED: Final = union(
 )
 
 
-class Place(NamedTuple):
+class EndLocation(NamedTuple):
     """A machine, and the address of a pod or an outside host on it."""
 
     node: str
@@ -48,7 +48,7 @@ class End:
     """
 
     name: str
-    places: list[Place]
+    locations: list[EndLocation]
     addresses: tuple[int, ...]
     pod: Object | None = None
     region: Ranges = NONE
@@ -87,18 +87,18 @@ def merged(pods: Sequence[End]) -> list[End]:
     part_at = sorted((span, index) for index, each in enumerate(parts) for span in each.spans())
     groups: dict[object, End] = {}
     at = 0
-    for end in sorted(pods, key=lambda each: each.places[0].address):
-        while part_at[at][0][1] < end.places[0].address:
+    for end in sorted(pods, key=lambda each: each.locations[0].address):
+        while part_at[at][0][1] < end.locations[0].address:
             at += 1
         spec = dig(end.pod, "spec")
         settings = spec.get("serviceAccountName"), spec.get("dnsPolicy"), end.declared
         sides = end.ingress.conditions, end.egress.conditions
         # Even the labels that no policy reads can decide whether a Service selects the pod.
         labels = tuple(sorted((dig(end.pod, "metadata", "labels") or {}).items()))
-        node = end.places[0].node if end.is_host else ""
+        node = end.locations[0].node if end.is_host else ""
         key = end.name, labels, settings, sides, part_at[at][1], node, end.is_unknown
         if (first := groups.setdefault(key, end)) is not end:
-            first.places += end.places
+            first.locations += end.locations
     return sorted(groups.values(), key=lambda each: (each.name, name_of(each.pod or {})))
 
 
@@ -109,14 +109,14 @@ def regions(ends: Iterable[End], used: Ranges, others: Sequence[Ranges]) -> list
     return partition(whole - used, [*(e.peers for e in conditions), *others])
 
 
-def routes(source: End, target: End) -> Iterator[tuple[Place, Place]]:
+def routes(source: End, target: End) -> Iterator[tuple[EndLocation, EndLocation]]:
     """Yield one pair of places for each way in which the rules can treat a connection.
 
     A node can always reach its own pods, so for the host network there are up to two.
     """
-    start = source.places[0]
-    local = [each for each in target.places if each.node == start.node]
-    remote = [each for each in target.places if each.node != start.node]
+    start = source.locations[0]
+    local = [each for each in target.locations if each.node == start.node]
+    remote = [each for each in target.locations if each.node != start.node]
     if source.is_host and source is not target:
         yield from ((start, each) for each in (*remote[:1], *local[:1]))
     else:

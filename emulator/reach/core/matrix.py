@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.reach.core.conditions import Condition, Side
-    from podwire.emulator.reach.core.ends import End, Place
+    from podwire.emulator.reach.core.ends import End, EndLocation
 
 # Where a probe ended: at its target, in the rules of one of its ends, or anywhere else.
 Result = Literal["arrived", "egress", "ingress", "lost"]
@@ -49,8 +49,8 @@ class Probe(NamedTuple):
     """A connection to the port ``number``, whose result holds for ``ports`` of a case."""
 
     source: End
-    start: Place
-    goal: Place
+    start: EndLocation
+    goal: EndLocation
     number: int
     case: Case
     ports: Ranges
@@ -126,11 +126,11 @@ class Matrix:
         cases = self._egress.get(source)
         return cases.of(target.addresses[0]) if cases else self._unfiltered
 
-    def _ingress_case(self, source: End, target: End, goal: Place) -> Case:
+    def _ingress_case(self, source: End, target: End, goal: EndLocation) -> Case:
         if (cases := self._ingress.get(target)) is None:
             return self._unfiltered
         if source.is_host:
-            return cases.of_node(source, is_local=goal.node == source.places[0].node)
+            return cases.of_node(source, is_local=goal.node == source.locations[0].node)
         return cases.of(source.addresses[0])
 
     def egress_probes(self) -> Iterator[Probe]:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Hashable, Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-    from podwire.emulator.reach.core.ends import End, Place
+    from podwire.emulator.reach.core.ends import End, EndLocation
     from podwire.emulator.reach.core.matrix import Matrix
 
 
@@ -45,14 +45,14 @@ class Frontend(NamedTuple):
 
     def flows(self, source: End) -> list[Flow]:
         """Return the connections that test it for an end."""
-        places = {each.node: each for each in reversed(source.places)}.values()
-        starts = sorted(places) if _prefers_nodes(self.service) else source.places[:1]
+        places = {each.node: each for each in reversed(source.locations)}.values()
+        starts = sorted(places) if _prefers_nodes(self.service) else source.locations[:1]
         return [flow(start, each, self.number) for start in starts for each in self.addresses]
 
     def kind_of(self, source: End, matrix: Matrix) -> Hashable:
         """Return a value that is equal for the sources that get the same result."""
         if source.is_host:
-            return source.places[0].node
+            return source.locations[0].node
         if _prefers_nodes(self.service) or not all(e and not e.is_host for e, _ in self.backends):
             return source
         passages = ((p, n) for end, n in self.backends if end for p in matrix.between(source, end))
@@ -73,7 +73,7 @@ def service_name(namespace: str, name: str) -> str:
     return f"{namespace}/service/{name}"
 
 
-def flow(start: Place, address: str, number: int) -> Flow:
+def flow(start: EndLocation, address: str, number: int) -> Flow:
     """Return a connection that ends after the handshake."""
     protocol, port = port_of(number)
     assert protocol != "sctp"

@@ -12,8 +12,8 @@ from podwire.emulator.cluster.spec.plan import API_PORT
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.meta import ip_of_version, key_of, service_key_of
 from podwire.emulator.net.addr import Prefix, format_ip
-from podwire.emulator.reach.world import addresses
-from podwire.emulator.reach.world.addresses import (
+from podwire.emulator.reach.blueprint import addresses
+from podwire.emulator.reach.blueprint.addresses import (
     Space,
     clusters,
     cover,
@@ -21,7 +21,7 @@ from podwire.emulator.reach.world.addresses import (
     range_in,
     widened,
 )
-from podwire.emulator.reach.world.nodes import ADDED_TAINT, HOSTNAME, Node
+from podwire.emulator.reach.blueprint.nodes import ADDED_TAINT, HOSTNAME, Node
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -50,7 +50,7 @@ def cluster_ip(service: Object) -> int | None:
 
 
 @dataclass
-class Site:
+class ClusterFileBuilder:
     """The input's machines and addresses, and the user's cluster ``file``, whose fields win."""
 
     inputs: Inputs

@@ -14,13 +14,14 @@ from hypothesis import strategies as st
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.reach.blueprint.plan import Blueprint, plan
 from podwire.emulator.reach.core.ends import WORKLOAD
 from podwire.emulator.reach.inputs.capacity import MAX_WORKLOADS
 from podwire.emulator.reach.inputs.model import Document, Inputs
-from podwire.emulator.reach.world.plan import World, plan
 from tests.support.dumps import (
     Object,
     api_server,
+    blueprint_of,
     node,
     obj,
     pod,
@@ -28,7 +29,6 @@ from tests.support.dumps import (
     policy,
     service,
     workload,
-    world_of,
 )
 
 HOSTS = st.builds(
@@ -39,8 +39,8 @@ HOSTS = st.builds(
 )
 
 
-def of_kind(world: World, kind: str) -> dict[str, Object]:
-    return {each["metadata"]["name"]: each for each in world.objects if each["kind"] == kind}
+def of_kind(blueprint: Blueprint, kind: str) -> dict[str, Object]:
+    return {each["metadata"]["name"]: each for each in blueprint.objects if each["kind"] == kind}
 
 
 @settings(max_examples=30, deadline=None)
@@ -57,26 +57,28 @@ def test_every_address_of_a_dump_is_kept(
     network = ip_network(cidr)
     api, nodes, pods = hosts[is_api_on_node], hosts[1 : count + 1], hosts[count + 1 :]
     virtual = sorted({str(network[2 + each % (network.num_addresses - 3)]) for each in offsets})
-    world = world_of(
+    blueprint = blueprint_of(
         *(node(f"n{at}", ip) for at, ip in enumerate(nodes)),
         *(pod(f"p{at}", f"n{at % count}", ip, {}) for at, ip in enumerate(pods)),
         *(service(f"s{at}", None, {"port": 80}, clusterIP=ip) for at, ip in enumerate(virtual)),
         *api_server(str(network[1]), api, 443),
     )
-    spec = load_spec(json.dumps(world.cluster))
+    spec = load_spec(json.dumps(blueprint.cluster))
     assert [format_ip(each.ip) for each in spec.nodes[:count]] == nodes
     assert (format_ip(spec.control_plane_ip), spec.control_plane_port) == (api, 443)
     assert format_ip(spec.service_cidr.host(1)) == str(network[1])
-    services = [each["spec"]["clusterIP"] for each in of_kind(world, "Service").values()]
+    services = [each["spec"]["clusterIP"] for each in of_kind(blueprint, "Service").values()]
     assert {*services} == {*virtual, format_ip(spec.kubelet.cluster_dns)}
     assert len(services) == len({*services})
     assert all(parse_ip(ip) in spec.service_cidr for ip in services)
     for at, ip in enumerate(pods):
-        assert f'["{ip}"]' in of_kind(world, "Pod")[f"p{at}"]["metadata"]["annotations"].values()
-        assert any(parse_ip(ip) in each for each in world.pod_ranges)
-        assert ip in world.cluster["network"]["reservedCIDRs"]
+        assert (
+            f'["{ip}"]' in of_kind(blueprint, "Pod")[f"p{at}"]["metadata"]["annotations"].values()
+        )
+        assert any(parse_ip(ip) in each for each in blueprint.pod_ranges)
+        assert ip in blueprint.cluster["network"]["reservedCIDRs"]
     assert not any(
-        a.overlaps(b) for a, b in combinations((*world.pod_ranges, spec.service_cidr), 2)
+        a.overlaps(b) for a, b in combinations((*blueprint.pod_ranges, spec.service_cidr), 2)
     )
     added = [spec.gateway, spec.etcd_ip, *(each.ip for each in spec.machines[count:])]
     assert not {*map(format_ip, added)} & {*nodes, *pods, *services}
@@ -84,36 +86,36 @@ def test_every_address_of_a_dump_is_kept(
 
 
 def test_assumed_ranges_and_machines_avoid_what_policies_name() -> None:
-    def blocks(*cidrs: str) -> World:
+    def blocks(*cidrs: str) -> Blueprint:
         rule = {"to": [{"ipBlock": {"cidr": each}} for each in cidrs]}
-        return world_of(workload("Deployment", "web"), policy("p", {}, "egress", rule))
+        return blueprint_of(workload("Deployment", "web"), policy("p", {}, "egress", rule))
 
     assert blocks("0.0.0.0/0").cluster == blocks("192.168.0.0/16").cluster
     assert not blocks("10.0.0.0/8").cluster["network"]["podCIDR"].startswith("10.")
     internet = {"to": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["192.168.0.0/16"]}}]}
-    assert world_of(policy("p", {}, "egress", internet)).pod_ranges[0].network >> 24 == 192
+    assert blueprint_of(policy("p", {}, "egress", internet)).pod_ranges[0].network >> 24 == 192
     named = "10.244.3.0/24", "10.245.0.0/16", "10.96.0.1/32", "10.16.0.0/12"
-    world = blocks(*named)
-    file = world.cluster
+    blueprint = blocks(*named)
+    file = blueprint.cluster
     for cidr in (file["network"]["podCIDR"], file["serviceCIDR"], file["nodeNetwork"]["cidr"]):
         assert not any(ip_network(cidr).overlaps(ip_network(each)) for each in named)
-        assert any(cidr in each for each in world.assumptions)
+        assert any(cidr in each for each in blueprint.assumptions)
     rule = {"from": [{"ipBlock": {"cidr": "10.20.0.0/28"}}]}
-    file = world_of(node("n", "10.20.0.99"), policy("p", {}, "ingress", rule)).cluster
+    file = blueprint_of(node("n", "10.20.0.99"), policy("p", {}, "ingress", rule)).cluster
     assert ip_address(file["nodeNetwork"]["firstClient"]) not in ip_network("10.20.0.0/28")
 
 
 def test_a_cluster_file_sets_ranges_and_nodes() -> None:
     file = {"network": {"podCIDR": "172.30.0.0/16"}, "serviceCIDR": "172.21.0.0/16"}
     nodes = ["a", {"name": "b", "ip": "192.168.1.7", "labels": {"x": "y"}}]
-    world = world_of(workload("Deployment", "web"), file={**file, "nodes": nodes})
-    spec = load_spec(json.dumps(world.cluster))
+    blueprint = blueprint_of(workload("Deployment", "web"), file={**file, "nodes": nodes})
+    spec = load_spec(json.dumps(blueprint.cluster))
     assert (str(spec.network.pod_cidr), str(spec.service_cidr)) == (
         "172.30.0.0/16",
         "172.21.0.0/16",
     )
     assert (spec.nodes[1].ip, spec.nodes[1].labels) == (parse_ip("192.168.1.7"), {"x": "y"})
-    assert not any("172." in each for each in world.assumptions if "assumed to have" in each)
+    assert not any("172." in each for each in blueprint.assumptions if "assumed to have" in each)
 
 
 def test_nothing_private_is_stored() -> None:
@@ -135,8 +137,8 @@ def test_nothing_private_is_stored() -> None:
     ]
     for each in objects:
         each["metadata"]["annotations"] = {"note": "hunter2"}
-    world = world_of(*objects)
-    assert "hunter2" not in json.dumps([world.cluster, world.objects])
+    blueprint = blueprint_of(*objects)
+    assert "hunter2" not in json.dumps([blueprint.cluster, blueprint.objects])
 
 
 def test_finished_and_terminating_pods_are_replaced_by_one_of_the_template() -> None:
@@ -144,9 +146,11 @@ def test_finished_and_terminating_pods_are_replaced_by_one_of_the_template() -> 
     done["status"]["phase"] = "Succeeded"
     leaving = pod("old", "n", "10.1.0.3", {})
     leaving["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    world = world_of(done, leaving, workload("Job", "once"), pod("new", "n", "10.1.0.2", {}))
-    assert [*of_kind(world, "Pod")] == ["new"]
-    template = of_kind(world, "Job")["once"]["spec"]["template"]
+    blueprint = blueprint_of(
+        done, leaving, workload("Job", "once"), pod("new", "n", "10.1.0.2", {})
+    )
+    assert [*of_kind(blueprint, "Pod")] == ["new"]
+    template = of_kind(blueprint, "Job")["once"]["spec"]["template"]
     assert template["metadata"]["annotations"] == {WORKLOAD: "job/once"}
 
 
@@ -155,17 +159,17 @@ def test_pods_without_nodes_get_no_daemonset_and_name_their_deployment() -> None
         pod("agent-1", "", "", {"app": "agent"}, "DaemonSet/agent"),
         pod("web-7df8cb8c66-x", "", "", {"app": "web"}, "ReplicaSet/web-7df8cb8c66"),
     ]
-    world = world_of(*pods)
-    assert [*world.workloads] == [("default", "daemonset/agent"), ("default", "deployment/web")]
-    assert not of_kind(world, "DaemonSet")
+    blueprint = blueprint_of(*pods)
+    assert [*blueprint.workloads] == [("default", "daemonset/agent"), ("default", "deployment/web")]
+    assert not of_kind(blueprint, "DaemonSet")
 
 
 def test_a_daemonset_that_fits_no_node_is_named() -> None:
     windows = workload("DaemonSet", "agent", pod_spec(nodeSelector={"kubernetes.io/os": "windows"}))
-    world = world_of(node("n", "10.0.0.2"), windows)
-    assert not world.workloads
-    assert "No node fits, so no pod runs, of default/daemonset/agent." in world.assumptions
-    assert ("default", "daemonset/agent") in world_of(windows).workloads
+    blueprint = blueprint_of(node("n", "10.0.0.2"), windows)
+    assert not blueprint.workloads
+    assert "No node fits, so no pod runs, of default/daemonset/agent." in blueprint.assumptions
+    assert ("default", "daemonset/agent") in blueprint_of(windows).workloads
 
 
 @pytest.mark.parametrize(
@@ -184,7 +188,7 @@ def test_what_cannot_be_reproduced_is_rejected(
     objects: list[Object], file: Any, message: str
 ) -> None:
     with pytest.raises(UsageError, match=message):
-        world_of(*objects, file=file)
+        blueprint_of(*objects, file=file)
 
 
 def test_too_many_workloads_are_rejected() -> None:

@@ -10,7 +10,7 @@ from podwire.agents.controllers.clusterdns import core as coredns
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import key_of, labels_of
-from podwire.emulator.reach.world.workloads import Workload
+from podwire.emulator.reach.blueprint.workloads import Workload
 from podwire.emulator.userland.dns.core.checks import DOMAIN
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Creates a planned world's objects in its cluster, and waits until they have taken effect."""
+"""Creates a blueprint's objects in its cluster, and waits until they have taken effect."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from podwire.emulator.kube.apimachinery.objects import (
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, key_of, resource_version
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, EVENTS, NODES, PODS
+from podwire.emulator.reach.blueprint.objects import identity
 from podwire.emulator.reach.core.ends import WORKLOAD
-from podwire.emulator.reach.world.objects import identity
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
-    from podwire.emulator.reach.world.plan import World
+    from podwire.emulator.reach.blueprint.plan import Blueprint
 
 # Concurrent requests.  Nodes handle the changes of one batch together.
 MAX_BATCH: Final = 256
@@ -41,15 +41,15 @@ STUCK_S: Final = 45.0
 MAX_WAIT_S: Final = 600.0
 
 
-async def install(world: World, api: RestClient, progress: Callable[[str], None]) -> None:
+async def install(blueprint: Blueprint, api: RestClient, progress: Callable[[str], None]) -> None:
     """Create the objects, and return when the cluster has settled.
 
     Raises UsageError for an object that the API server rejects.  A pod that cannot be scheduled
     stays Pending, with the reason in its condition PodScheduled.
     """
     kinds = Objects(api)
-    total, done = len(world.objects), 0
-    for stage in world.stages:
+    total, done = len(blueprint.objects), 0
+    for stage in blueprint.stages:
         for start in range(0, len(stage), MAX_BATCH):
             batch = stage[start : start + MAX_BATCH]
             await kinds.kind("pods")  # loads the API's kinds once, not for each request
@@ -58,7 +58,7 @@ async def install(world: World, api: RestClient, progress: Callable[[str], None]
             )
             for obj, error in zip(batch, results, strict=True):
                 if isinstance(error, ApiError | UsageError):
-                    origin = world.origins.get(identity(obj), "the input")
+                    origin = blueprint.origins.get(identity(obj), "the input")
                     raise UsageError(f"{origin}: {obj['kind']} {name_of(obj)}: {error}") from None
                 if error is not None:
                     raise error
@@ -68,11 +68,11 @@ async def install(world: World, api: RestClient, progress: Callable[[str], None]
         if stage[0]["kind"] in ("Pod", "Deployment"):
             await settle(api, quiet_s=POLL_S)
     progress("waiting for pods")
-    pods = await settle(api, world.workloads)
-    for key in sorted(world.workloads.keys() - _workloads(pods)):
+    pods = await settle(api, blueprint.workloads)
+    for key in sorted(blueprint.workloads.keys() - _workloads(pods)):
         events = (await api.list(EVENTS, key[0], field_selector="reason=FailedCreate")).items
         why = next((f": {each['message']}" for each in events), "")
-        raise UsageError(f"{world.workloads[key]}: {key[1]} gets no pod{why}")
+        raise UsageError(f"{blueprint.workloads[key]}: {key[1]} gets no pod{why}")
 
 
 async def _create(kinds: Objects, obj: Object) -> None:
@@ -95,7 +95,7 @@ async def settle(
     """Wait until pods and endpoints stop changing, and return the pods.
 
     Each pod is then ready, unschedulable, on a failed node, or stuck.  ``workloads`` are those
-    that must have a pod, as in ``World``.  Raises PodwireError if the changes do not stop.
+    that must have a pod, as in ``Blueprint``.  Raises PodwireError if the changes do not stop.
     """
     now = asyncio.get_running_loop().time
     began = changed = now()

@@ -14,11 +14,12 @@ import podwire
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.reach.blueprint.install import install, settle, why_not_ready
 from podwire.emulator.reach.core.ends import WORKLOAD
-from podwire.emulator.reach.world.install import install, settle, why_not_ready
 from tests.support.dumps import (
     Object,
     api_server,
+    blueprint_of,
     node,
     obj,
     pod,
@@ -26,32 +27,31 @@ from tests.support.dumps import (
     policy,
     service,
     workload,
-    world_of,
 )
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
     from pathlib import Path
 
-    from podwire.emulator.reach.world.plan import World
+    from podwire.emulator.reach.blueprint.plan import Blueprint
 
 HTTP = {"port": 80, "targetPort": 8080}
 
 
 @contextlib.asynccontextmanager
-async def running(world: World, directory: Path) -> AsyncIterator[podwire.Cluster]:
+async def running(blueprint: Blueprint, directory: Path) -> AsyncIterator[podwire.Cluster]:
     path = directory / "cluster.json"
-    path.write_text(json.dumps(world.cluster))
+    path.write_text(json.dumps(blueprint.cluster))
     async with podwire.Cluster(path, time="virtual") as cluster:
-        await install(world, cluster._api.client, lambda _: None)
+        await install(blueprint, cluster._api.client, lambda _: None)
         yield cluster
 
 
 def check(
-    world: World, directory: Path, test: Callable[[podwire.Cluster], Awaitable[None]]
+    blueprint: Blueprint, directory: Path, test: Callable[[podwire.Cluster], Awaitable[None]]
 ) -> None:
     async def main() -> None:
-        async with running(world, directory) as cluster:
+        async with running(blueprint, directory) as cluster:
             await test(cluster)
 
     podwire.run(main, time="virtual", seed=1)
@@ -102,7 +102,7 @@ def test_a_dump_of_a_vpc_keeps_its_pods_and_replaces_evicted_ones(tmp_path: Path
     only_pods = {"from": [{"podSelector": {"matchLabels": {"app": "backup"}}}]}
     to_api = {"to": [{"ipBlock": {"cidr": "10.0.1.200/32"}}], "ports": [{"port": 443}]}
     named_port = {"port": 53, "protocol": "UDP", "targetPort": "dns"}
-    world = world_of(
+    blueprint = blueprint_of(
         node("a", "10.0.1.5"),
         node("b", "10.0.66.5"),
         *api_server("172.20.0.1", "10.0.1.200", 443),
@@ -133,7 +133,7 @@ def test_a_dump_of_a_vpc_keeps_its_pods_and_replaces_evicted_ones(tmp_path: Path
             }
             assert await connects(cluster, "app=backup", "web", 80)
 
-    check(world, tmp_path, test)
+    check(blueprint, tmp_path, test)
 
 
 def test_nodes_in_distant_networks_reach_each_other_through_tunnels(tmp_path: Path) -> None:
@@ -144,7 +144,7 @@ def test_nodes_in_distant_networks_reach_each_other_through_tunnels(tmp_path: Pa
     spec = {"cidr": "192.168.0.0/24", "vxlanMode": "Always", "natOutgoing": False}
     corefile = {"Corefile": ".:53 {\n  kubernetes corp.test in-addr.arpa\n}\n"}
     balancer = service("far", {"app": "far"}, HTTP | {"nodePort": 8000}, type="LoadBalancer")
-    world = world_of(
+    blueprint = blueprint_of(
         node("etcd", "10.1.0.255"),
         node("far", "203.0.113.1"),
         obj("IPPool", "pool", spec=spec),
@@ -161,7 +161,7 @@ def test_nodes_in_distant_networks_reach_each_other_through_tunnels(tmp_path: Pa
         assert await connects(cluster, "client-0", "203.0.113.1", 8000)
         assert (await cluster.trace("p0", "far.default:80")).delivered
 
-    check(world, tmp_path, test)
+    check(blueprint, tmp_path, test)
 
 
 def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None:
@@ -175,7 +175,7 @@ def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None
     required = "requiredDuringSchedulingIgnoredDuringExecution"
     db = pod_spec(nodeSelector={"disk": "ssd"}, affinity={"podAntiAffinity": {required: [apart]}})
     near = apart | {"labelSelector": {"matchLabels": {"app": "absent"}}}
-    world = world_of(
+    blueprint = blueprint_of(
         *api_server("10.96.0.1", "172.16.0.2", 443),
         obj("Namespace", "default", {"pod-security.kubernetes.io/enforce": "restricted"}),
         workload("Deployment", "web", pod_spec(initContainers=[sidecar], **needs), replicas=0),
@@ -207,14 +207,14 @@ def test_every_workload_of_manifests_gets_listening_pods(tmp_path: Path) -> None
         }
         (pending,) = (each for each in pods if not is_true(each, "Ready"))
         assert "pod affinity" in why_not_ready(pending)
-        assert world.api_node not in {each["spec"].get("nodeName") for each in pods}
+        assert blueprint.api_node not in {each["spec"].get("nodeName") for each in pods}
         assert "stand-in for web" in (await cluster.exec("db-0", "wget", "-qO-", "web")).stdout
         assert await connects(cluster, "deployment/web", "db-2.db", 5432)
         assert await connects(cluster, "deployment/web", "first", 7)
         assert not await connects(cluster, "db-0", "typo", 80)
         assert (await cluster.trace("db-0", "deployment/web:15", udp=True)).delivered
 
-    check(world, tmp_path, test)
+    check(blueprint, tmp_path, test)
 
 
 def test_a_new_workload_does_not_move_the_others(tmp_path: Path) -> None:
@@ -226,7 +226,7 @@ def test_a_new_workload_does_not_move_the_others(tmp_path: Path) -> None:
         found.append(sorted((owner(each), each["spec"]["nodeName"]) for each in pods))
 
     for more in ([], [workload("Deployment", "aaa"), workload("Job", "aab")]):
-        check(world_of(*old, *more, file={"dns": False}), tmp_path, record)
+        check(blueprint_of(*old, *more, file={"dns": False}), tmp_path, record)
     assert found[0] == found[1]
 
 
@@ -234,6 +234,6 @@ def test_a_rejected_object_is_reported_with_its_origin(tmp_path: Path) -> None:
     path = tmp_path / "services.json"
     twins = [service(name, None, HTTP, clusterIP="10.96.0.7") for name in ("one", "two")]
     path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": twins}))
-    world = world_of(path, file={"nodes": 1, "dns": False})
+    blueprint = blueprint_of(path, file={"nodes": 1, "dns": False})
     with pytest.raises(UsageError, match=r"services\.json:\d+: Service two: .*already allocated"):
-        check(world, tmp_path, pods_of)
+        check(blueprint, tmp_path, pods_of)

@@ -24,28 +24,28 @@ from podwire.emulator.kube.client.meta import (
     pod_ips,
 )
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.reach.core.ends import WORKLOAD
-from podwire.emulator.reach.inputs.capacity import MAX_PODS, MAX_WORKLOADS
-from podwire.emulator.reach.inputs.model import group_of
-from podwire.emulator.reach.world.addresses import named_in
-from podwire.emulator.reach.world.cluster_file import Site, cluster_ip
-from podwire.emulator.reach.world.dns import find_dns
-from podwire.emulator.reach.world.nodes import choose_nodes, prefer_nodes
-from podwire.emulator.reach.world.objects import (
+from podwire.emulator.reach.blueprint.addresses import named_in
+from podwire.emulator.reach.blueprint.cluster_file import ClusterFileBuilder, cluster_ip
+from podwire.emulator.reach.blueprint.dns import find_dns
+from podwire.emulator.reach.blueprint.nodes import choose_nodes, prefer_nodes
+from podwire.emulator.reach.blueprint.objects import (
     POD_SECURITY,
     identity,
     plain,
     scopes,
     service_stages,
 )
-from podwire.emulator.reach.world.stand_ins import StandIns
-from podwire.emulator.reach.world.workloads import (
+from podwire.emulator.reach.blueprint.stand_ins import StandIns
+from podwire.emulator.reach.blueprint.workloads import (
     MAX_REPLICAS,
     around_pods,
     find_workloads,
     from_template,
     new_object,
 )
+from podwire.emulator.reach.core.ends import WORKLOAD
+from podwire.emulator.reach.inputs.capacity import MAX_PODS, MAX_WORKLOADS
+from podwire.emulator.reach.inputs.model import group_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -53,11 +53,11 @@ if TYPE_CHECKING:
     from podwire.agents.networks import Pinning
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.reach.blueprint.dns import Dns
+    from podwire.emulator.reach.blueprint.nodes import Node
+    from podwire.emulator.reach.blueprint.objects import Identity
+    from podwire.emulator.reach.blueprint.workloads import Workload
     from podwire.emulator.reach.inputs.model import Inputs
-    from podwire.emulator.reach.world.dns import Dns
-    from podwire.emulator.reach.world.nodes import Node
-    from podwire.emulator.reach.world.objects import Identity
-    from podwire.emulator.reach.world.workloads import Workload
 
     Annotate = Callable[[Mapping[str, str], int | None], dict[str, str]]
 
@@ -70,7 +70,7 @@ _MERGED: Final = ("network", "nodeNetwork", "controlPlane", "etcd", "kubelet")
 
 
 @dataclass(frozen=True)
-class World:
+class Blueprint:
     """A cluster file, and the objects to create in it, in ``stages`` that depend on each other.
 
     ``workloads`` has the origins of those that get pods, by namespace and ``deployment/web``.
@@ -93,7 +93,7 @@ class World:
         return tuple(each for stage in self.stages for each in stage)
 
 
-def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World:
+def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> Blueprint:
     """Plan the cluster; the fields of ``cluster_file`` win.  Raises UsageError."""
     file = _checked(cluster_file or {})
     notes: list[str] = []
@@ -114,24 +114,24 @@ def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World
     pinning = networks.pinning()(each.object for each in inputs.documents)
     given = (each.object for each in inputs.documents if group_of(each.object) in _POLICY_GROUPS)
     policies = [*(each for each in given if each["kind"].endswith("Policy")), *pinning.policies]
-    site = Site(inputs, file, list(nodes), set(pinned.values()), count, notes)
-    cluster, ranges = site.write(policies, pinning.ranges)
+    builder = ClusterFileBuilder(inputs, file, list(nodes), set(pinned.values()), count, notes)
+    cluster, ranges = builder.write(policies, pinning.ranges)
     if dns is not None:
         dns = _addressed(dns, services, ranges.services, cluster, notes)
         services = [e for e in services if identity(e) != identity(dns.service)] + [dns.service]
-    pools = _with_network(cluster, site, ranges.pods, pinning)
-    _check_enforced(cluster, policies, is_pinning=site.is_pinning)
-    annotate: Annotate = pinning.annotations if site.is_pinning else lambda *_: {}
+    pools = _with_network(cluster, builder, ranges.pods, pinning)
+    _check_enforced(cluster, policies, is_pinning=builder.is_pinning)
+    annotate: Annotate = pinning.annotations if builder.is_pinning else lambda *_: {}
     by_namespace = defaultdict(list)
     for service in services:
         by_namespace[namespace_of(service)].append(service)
     prefer_nodes([*workloads, *added], nodes)
-    names = {each.name: each.machine for each in site.nodes}
+    names = {each.name: each.machine for each in builder.nodes}
     stand_ins = StandIns(
         by_namespace,
         dns,
         names,
-        site.api_node if site.nodes != nodes else "",
+        builder.api_node if builder.nodes != nodes else "",
         POD_SECURITY in json.dumps(policies),
     )
     origins = {identity(each.object): each.origin for each in inputs.documents}
@@ -151,14 +151,14 @@ def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> World
         annotate,
         keeps_security=stand_ins.is_restricted,
     )
-    return World(
+    return Blueprint(
         cluster,
         tuple(tuple(stage) for stage in (*first, *stages) if stage),
         tuple(notes),
         origins,
         {(e.namespace, e.label): e.origin for e in workloads if not _is_idle(e, nodes)},
         names,
-        site.api_node,
+        builder.api_node,
         tuple(ranges.pods),
     )
 
@@ -178,19 +178,21 @@ def _checked(cluster_file: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _with_network(
-    cluster: dict[str, Any], site: Site, ranges: Sequence[Prefix], pinning: Pinning
+    cluster: dict[str, Any], builder: ClusterFileBuilder, ranges: Sequence[Prefix], pinning: Pinning
 ) -> list[Object]:
     """Add the pod network's own fields to the cluster file, and return its objects."""
-    if not site.is_pinning:
-        if site.pod_ips:
-            site.notes.append("Pods get new addresses, because this pod network cannot keep them.")
+    if not builder.is_pinning:
+        if builder.pod_ips:
+            builder.notes.append(
+                "Pods get new addresses, because this pod network cannot keep them."
+            )
         return []
     if pinning.is_routed:
         cluster["nodeNetwork"].setdefault("shared", True)
     others = named_in([cluster[key] for key in ("controlPlane", "etcd", "nodeNetwork")])
-    machines = {each.ip or 0 for each in site.nodes} | {e.network for e in others if e.size == 1}
+    machines = {each.ip or 0 for each in builder.nodes} | {e.network for e in others if e.size == 1}
     cluster["network"], pools = pinning.configure(
-        cluster["network"], ranges, machines, site.pod_ips
+        cluster["network"], ranges, machines, builder.pod_ips
     )
     return pools
 

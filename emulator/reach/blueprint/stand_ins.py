@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, sub
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.placement import untolerated_taint
-from podwire.emulator.reach.world.dns import HTTP_PORTS
-from podwire.emulator.reach.world.nodes import ADDED_TAINT, PREFERRED, REQUIRED
+from podwire.emulator.reach.blueprint.dns import HTTP_PORTS
+from podwire.emulator.reach.blueprint.nodes import ADDED_TAINT, PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.reach.world.dns import Dns
-    from podwire.emulator.reach.world.workloads import Workload
+    from podwire.emulator.reach.blueprint.dns import Dns
+    from podwire.emulator.reach.blueprint.workloads import Workload
 
 IMAGE: Final = "podwire/stand-in:1"
 _KEPT: Final = (

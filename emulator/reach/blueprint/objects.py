@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of, labels_of, service_key_of
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.reach.blueprint.cluster_file import API_SERVICE, cluster_ip
 from podwire.emulator.reach.inputs.model import group_of
-from podwire.emulator.reach.world.cluster_file import API_SERVICE, cluster_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

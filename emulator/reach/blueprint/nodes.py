@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.reach.world.workloads import Workload
+    from podwire.emulator.reach.blueprint.workloads import Workload
 
 # Each pair of nodes has a BGP session, so the time of a start grows with the square.
 MAX_NODES: Final = 150
