@@ -92,7 +92,7 @@ class FrontProxy(NamedTuple):
     ca: str
 
 
-class Verdict(NamedTuple):
+class ValidationResult(NamedTuple):
     """The result of the validation of a custom resource by its own program (``Admission``).
 
     ``unknown`` are paths (keys and indexes) of fields the kind does not have, ``errors`` are
@@ -107,7 +107,9 @@ class Verdict(NamedTuple):
 class Admission(Protocol):
     """Validates an object before it is stored, in its stored form; pure."""
 
-    def __call__(self, new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
+    def __call__(
+        self, new: Object, old: Object | None, others: Iterable[Object]
+    ) -> ValidationResult:
         """``old`` is what it replaces, ``others`` are all of its kind."""
 
 

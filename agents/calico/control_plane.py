@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.apiserver.config import StorageRoot, Verdict
+from podwire.agents.apiserver.config import StorageRoot, ValidationResult
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
@@ -100,22 +100,24 @@ class CalicoControlPlane(ControlPlaneNetwork):
         await run_kubecontrollers(config, daemon_env(CONTROLLERS))
 
 
-def cluster_policy_admission(new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
+def cluster_policy_admission(
+    new: Object, old: Object | None, others: Iterable[Object]
+) -> ValidationResult:
     """Reject a cluster-wide policy that cannot be converted, whichever definition is installed."""
     if (schema := SCHEMAS.get(str(new.get("kind")))) is None:
-        return Verdict()
+        return ValidationResult()
     errors = tuple((e.field, e.value, e.detail or e.body()) for e in validation.errors(new))
     if not errors and (size := len(dump_json(global_policy(new)))) > MAX_CONVERTED_BYTES:
         reason = f"its rules need more than {MAX_CONVERTED_BYTES} bytes in etcd; split the policy"
         errors = (("spec", size, reason),)
     warnings = (*validation.unenforced(new), *validation.omissions(new))
-    return Verdict(tuple(unknown_fields(new, schema)), errors, warnings)
+    return ValidationResult(tuple(unknown_fields(new, schema)), errors, warnings)
 
 
 def calico_admission(
     new: Object, old: Object | None, others: Iterable[Object], families: tuple[int, ...] = (4,)
-) -> Verdict:
+) -> ValidationResult:
     """Validate one of Calico's resources for the API server."""
     found = admit(new, old, others, families)
     broken = tuple((each.name, each.value, each.reason) for each in found.broken)
-    return Verdict(found.unknown, broken, found.warnings)
+    return ValidationResult(found.unknown, broken, found.warnings)

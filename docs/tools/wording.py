@@ -91,7 +91,7 @@ _CODE_SPAN: Final = re.compile(r"(?<!`)(`{1,2})[^`\n]+\1(?!`)")
 _JS_COMMENT: Final = re.compile(r"/\*.*?\*/|(?:^|(?<=\s))//[^\n]*", re.DOTALL)
 
 
-class Finding(NamedTuple):
+class NonStandardWord(NamedTuple):
     """A non-standard word and its position."""
 
     path: str
@@ -103,7 +103,7 @@ class Finding(NamedTuple):
         return f"{self.path}:{self.line}: '{self.found}': use {self.standard}"
 
 
-def check(path: str, text: str) -> list[Finding]:
+def check(path: str, text: str) -> list[NonStandardWord]:
     """Check one file; ``path`` is relative to the repository and decides which text counts."""
     name = Path(path)
     lines = text.split("\n")
@@ -125,25 +125,27 @@ def _blank(pattern: re.Pattern[str], text: str) -> str:
     return pattern.sub(lambda match: "_" + "\n" * match[0].count("\n"), text)
 
 
-def _finding(path: str, line: int, match: re.Match[str], terms: dict[str, str] = TERMS) -> Finding:
+def _finding(
+    path: str, line: int, match: re.Match[str], terms: dict[str, str] = TERMS
+) -> NonStandardWord:
     assert match.lastindex is not None
     standard = list(terms.values())[match.lastindex - 1]
-    return Finding(path, line, " ".join(match[0].split()), standard)
+    return NonStandardWord(path, line, " ".join(match[0].split()), standard)
 
 
-def _in_text(path: str, text: str) -> Iterator[Finding]:
+def _in_text(path: str, text: str) -> Iterator[NonStandardWord]:
     for match in _WORDS.finditer(text):
         yield _finding(path, text.count("\n", 0, match.start()) + 1, match)
 
 
-def _in_test_names(path: str, lines: list[str]) -> Iterator[Finding]:
+def _in_test_names(path: str, lines: list[str]) -> Iterator[NonStandardWord]:
     for number, line in enumerate(lines, 1):
         if definition := _TEST_NAME.match(line):
             for match in _TEST_NAME_WORDS.finditer(definition[1].replace("_", " ")):
                 yield _finding(path, number, match, TEST_NAME_TERMS)
 
 
-def _in_python(path: str, text: str, lines: list[str]) -> Iterator[Finding]:
+def _in_python(path: str, text: str, lines: list[str]) -> Iterator[NonStandardWord]:
     if not _may_have_findings(text):
         return
     is_public = any(Path(path).match(pattern) for pattern in PUBLIC_API)

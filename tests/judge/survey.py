@@ -44,7 +44,7 @@ class Route(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Place:
+class SurveyedNamespace:
     """A network namespace.  ``kind`` is node, router, client or pod; ``node`` is its machine."""
 
     name: str
@@ -76,12 +76,12 @@ def global_addresses(device: Object) -> list[Object]:
 @dataclass(frozen=True)
 class Survey:
     shape: Shape
-    places: list[Place]
+    places: list[SurveyedNamespace]
     objects: list[Object]
     # As in ``Clients``.
     addresses: dict[tuple[str, str, int], str]
 
-    def of_kind(self, *kinds: str) -> list[Place]:
+    def of_kind(self, *kinds: str) -> list[SurveyedNamespace]:
         return [each for each in self.places if each.kind in kinds]
 
     def all(self, kind: str, group: str = "") -> list[Object]:
@@ -116,7 +116,9 @@ async def read_tables(
     return routes, rules
 
 
-async def _place(cluster: Cluster, shape: Shape, machine: str, kind: str, netns: str = "") -> Place:
+async def _place(
+    cluster: Cluster, shape: Shape, machine: str, kind: str, netns: str = ""
+) -> SurveyedNamespace:
     enter = f"ip netns exec {netns}" if netns else ""
 
     async def read(line: str) -> str:
@@ -126,7 +128,7 @@ async def _place(cluster: Cluster, shape: Shape, machine: str, kind: str, netns:
     settings = (line.partition(" = ") for line in (await read("sysctl -a")).splitlines())
     units = "" if kind in ("pod", "client") else await read("systemctl list-units")
     entries = (await read("bridge fdb")).splitlines() if kind == "node" else []
-    return Place(
+    return SurveyedNamespace(
         machine,
         kind,
         machine,
@@ -140,7 +142,7 @@ async def _place(cluster: Cluster, shape: Shape, machine: str, kind: str, netns:
     )
 
 
-async def _pods(cluster: Cluster, shape: Shape) -> list[Place]:
+async def _pods(cluster: Cluster, shape: Shape) -> list[SurveyedNamespace]:
     pods = (await cluster._api.client.list(PODS)).items
     by_address = {each["status"].get("podIP"): each for each in pods}
     found = []
@@ -152,7 +154,7 @@ async def _pods(cluster: Cluster, shape: Shape) -> list[Place]:
             if pod["spec"]["containers"][0].get("securityContext", {}).get("privileged"):
                 prefix = f"kubectl exec {name} --"
             if not name.startswith("intruder"):
-                found.append(Place(**{**vars(place), "name": name, "prefix": prefix}))
+                found.append(SurveyedNamespace(**{**vars(place), "name": name, "prefix": prefix}))
     return sorted(found, key=lambda each: each.name)
 
 

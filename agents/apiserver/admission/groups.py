@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.apiserver.config import Verdict
+from podwire.agents.apiserver.config import ValidationResult
 from podwire.emulator.kube.apimachinery.convert import to_storage
 from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind, FieldError
 from podwire.emulator.kube.apimachinery.objects import name_of
@@ -26,11 +26,13 @@ class GroupAdmission:
         self._cache = cache
         self._admissions = admissions
 
-    def verdict(self, resource: ResourceType, new: Object, old: Object | None = None) -> Verdict:
+    def verdict(
+        self, resource: ResourceType, new: Object, old: Object | None = None
+    ) -> ValidationResult:
         """Return the result of the admission of the resource's group."""
         admission = self._admissions.get(resource.group)
         if admission is None:
-            return Verdict()
+            return ValidationResult()
         others = (entry.obj for entry in self._cache.snapshot(resource.directory))
         before = None if old is None else to_storage(resource, old)
         return admission(to_storage(resource, new), before, others)

@@ -82,7 +82,7 @@ class Cluster(NamedTuple):
     ranges_setting: str = ""
 
 
-class Verdict(NamedTuple):
+class ProtocolStatus(NamedTuple):
     """The result for one protocol, as a part of the condition; ``warning`` is for an Event."""
 
     message: str
@@ -171,7 +171,7 @@ def plan_announcement(
     return Plan((patch, *events))
 
 
-def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict]:
+def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[ProtocolStatus]:
     """Return a verdict for each protocol; none for a Service without an address of ours."""
     config = cluster.config
     if (found := advertising.pool_address(config, service)) is None:
@@ -182,10 +182,12 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict
     routed = next((each for each in cluster.ranges if ip in each), None)
     if not (l2 or bgp or routed):
         text = f"no L2Advertisement or BGPAdvertisement selects this Service of pool {pool.name}"
-        return [Verdict(text, reason="NoAdvertisement")]
+        return [ProtocolStatus(text, reason="NoAdvertisement")]
     silence = _no_answer(ip) if l2 else "no node forwards the traffic" if routed else _NO_ROUTE
     if not serving:
-        return [Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
+        return [
+            ProtocolStatus(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")
+        ]
     nodes = {
         name: each
         for name, each in cluster.candidates.items()
@@ -194,16 +196,16 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict
     is_local = service["spec"].get("externalTrafficPolicy") == "Local"
     every = "every node with a ready endpoint" if is_local else "every node"
     if not nodes:
-        return [Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
+        return [ProtocolStatus(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
     links = _Links(cluster.topology, ip)
     in_layer_2 = partial(_in_layer_2, l2, ip, links, every)
     verdicts = [_among_speakers(in_layer_2, nodes, _no_answer(ip))] if l2 else []
     if routed:
         text = f"the pod network is configured to announce {routed} with {BY_BGP}"
-        return [*verdicts, Verdict(text, SUCCESS)]
+        return [*verdicts, ProtocolStatus(text, SUCCESS)]
     if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
         text = f"{NO_COMMUNITY} that defines {missing[0]!r}"
-        verdicts.append(Verdict(text, reason="NoCommunity"))
+        verdicts.append(ProtocolStatus(text, reason="NoCommunity"))
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
     if bgp:
@@ -213,10 +215,10 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict
 
 
 def _among_speakers(
-    judge: Callable[[Mapping[str, Candidate]], Verdict],
+    judge: Callable[[Mapping[str, Candidate]], ProtocolStatus],
     nodes: Mapping[str, Candidate],
     silence: str,
-) -> Verdict:
+) -> ProtocolStatus:
     """Decide among the nodes with a speaker; if none will do, name those that only lack one."""
     usable = (SUCCESS, NO_SESSIONS)
     running = {name: each for name, each in nodes.items() if each.has_speaker}
@@ -227,7 +229,7 @@ def _among_speakers(
     ]
     if not lacking:
         return judge(nodes)
-    return Verdict(f"{silence}: {NO_SPEAKER} {abridged(lacking, MAX_NAMED)}", "NoSpeaker")
+    return ProtocolStatus(f"{silence}: {NO_SPEAKER} {abridged(lacking, MAX_NAMED)}", "NoSpeaker")
 
 
 def _no_answer(ip: int) -> str:
@@ -240,7 +242,7 @@ def _in_layer_2(
     links: _Links,
     every: str,
     nodes: Mapping[str, Candidate],
-) -> Verdict:
+) -> ProtocolStatus:
     """Elect one of the most preferred nodes that have a selected interface on the right link."""
     scores: dict[str, int] = {}
     limits: dict[str, list[str]] = {}
@@ -257,11 +259,13 @@ def _in_layer_2(
     if not scores:
         where = f" on the link {links.segment}" if links.segment else ""
         why = f"{every} is unselected or not ready, or has no selected interface{where}"
-        return Verdict(f"{_no_answer(ip)}: {why}", warning=_no_interface(selected, format_ip(ip)))
+        return ProtocolStatus(
+            f"{_no_answer(ip)}: {why}", warning=_no_interface(selected, format_ip(ip))
+        )
     ranking = {name: limits.get(name, []) for name in rank(scores, format_ip(ip))}
     node, *rivals = roster.owners({name: nodes[name].failed for name in ranking})
     split = f"; {SPLIT} {abridged(rivals, MAX_NAMED)}" if rivals else ""
-    return Verdict(announcement(node, ranking[node]) + split, SUCCESS, ranking)
+    return ProtocolStatus(announcement(node, ranking[node]) + split, SUCCESS, ranking)
 
 
 def _no_interface(nodes: Sequence[str], address: str) -> str:
@@ -302,7 +306,7 @@ def _covers(nic: Interface, ip: int | None) -> bool:
 
 def _by_bgp(
     service: Object, serving: Set[str], cluster: Cluster, nodes: Mapping[str, Candidate]
-) -> Verdict:
+) -> ProtocolStatus:
     config, speakers, has_routes, has_peers = cluster.config, [], False, False
     for name, (labels, _, established, *_) in sorted(nodes.items()):
         routes = advertising.routes_of(config, service, serving, name, labels)
@@ -317,15 +321,15 @@ def _by_bgp(
                 speakers.append(name)
     if speakers:
         names = abridged([f'"{name}"' for name in speakers], MAX_NAMED)
-        return Verdict(f"announcing from nodes {names} with {BY_BGP}", SUCCESS)
+        return ProtocolStatus(f"announcing from nodes {names} with {BY_BGP}", SUCCESS)
     advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
     if has_peers:
-        return Verdict(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", NO_SESSIONS)
+        return ProtocolStatus(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", NO_SESSIONS)
     if has_routes and advice:
-        return Verdict(f"{_NO_ROUTE}: {advice}", "NoPeers")
+        return ProtocolStatus(f"{_NO_ROUTE}: {advice}", "NoPeers")
     if has_routes:
-        return Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
-    return Verdict(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
+        return ProtocolStatus(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
+    return ProtocolStatus(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
 
 
 def _patch(service: Object, conditions: list[Object]) -> Patch:

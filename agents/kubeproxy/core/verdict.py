@@ -36,7 +36,7 @@ class Connection(NamedTuple):
         return ip in self.local or is_loopback(ip)
 
 
-class Verdict(NamedTuple):
+class ForwardingDecision(NamedTuple):
     """Whether the rules forward a connection to an endpoint, and replace its source."""
 
     is_forwarded: bool
@@ -45,7 +45,7 @@ class Verdict(NamedTuple):
 
 def verdict(
     service: Object, endpoints: Mapping[Key, Backends], node: NodeConfig, connection: Connection
-) -> Verdict:
+) -> ForwardingDecision:
     """Return what the rules for a Service would do with a connection."""
     if node.mode == "nftables":
         # The rules of the two modes differ only in the addresses that have node ports.
@@ -64,7 +64,7 @@ def verdict(
     while pending and (target := pending.pop()) != "DNAT":
         is_masqueraded |= target == names.MARK_MASQ
         pending += reversed(jumps.get(target, ()))
-    return Verdict(target == "DNAT", is_masqueraded)
+    return ForwardingDecision(target == "DNAT", is_masqueraded)
 
 
 def _matches(words: Sequence[str], connection: Connection) -> bool:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.control.dry_run import Verdict
+    from podwire.agents.node.control.dry_run import BlockingRule
     from podwire.agents.node.services import Services
     from podwire.emulator.host.control.node_state import Blocked
     from podwire.emulator.net.stack.kernel import Kernel
@@ -220,7 +220,7 @@ class _Check:
                     break
 
     def _add(
-        self, need: _Need, direction: str, verdict: Verdict, peers: list[str], repair: str
+        self, need: _Need, direction: str, verdict: BlockingRule, peers: list[str], repair: str
     ) -> None:
         rule = verdict.text
         is_declared = any(re.search(pattern, rule) for pattern in self._intended)

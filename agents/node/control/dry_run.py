@@ -71,7 +71,7 @@ class Flow(NamedTuple):
         return f"-p {names.get(self.proto, self.proto)}"
 
 
-class Verdict(NamedTuple):
+class BlockingRule(NamedTuple):
     """The rule that drops or rejects a packet; without a ``spec``, the policy of the chain."""
 
     table: str
@@ -113,14 +113,14 @@ class Verdict(NamedTuple):
         return f"{table}{operation} {self.chain} {self.spec.save()}"
 
 
-def default_denials(netfilter: Netfilter) -> Iterator[Verdict]:
+def default_denials(netfilter: Netfilter) -> Iterator[BlockingRule]:
     """Yield the policies and rules with which users' firewalls drop the rest, or a protocol's."""
     tables = netfilter.made_tables
     for table in (tables[name] for name in _TABLES if name in tables):
         for chain in table.present.values():
             is_usual = table.name == "filter" and chain.name in ("INPUT", "FORWARD")
             if chain.policy == "DROP" and (is_usual or _has_exceptions(table)):
-                yield Verdict(table.name, chain.name, None, netfilter.version, is_default=True)
+                yield BlockingRule(table.name, chain.name, None, netfilter.version, is_default=True)
             has_accepted = False
             for number, rule in enumerate(chain.rules, 1):
                 if rule.owner is not RuleOwner.USER:
@@ -128,7 +128,7 @@ def default_denials(netfilter: Netfilter) -> Iterator[Verdict]:
                 has_accepted |= rule.spec.jump in ("ACCEPT", "RETURN")
                 is_last = number == chain.size and not rule.spec.proto and _has_exceptions(table)
                 if (has_accepted or is_last) and _drops_everything(rule.spec):
-                    found = Verdict(table.name, chain.name, rule.spec, netfilter.version)
+                    found = BlockingRule(table.name, chain.name, rule.spec, netfilter.version)
                     yield found._replace(is_default=True, number=number)
 
 
@@ -173,7 +173,7 @@ class DryRun:
         labels.add_firewall(self._netfilter)
         return labels
 
-    def verdict(self, flow: Flow) -> Verdict | None:
+    def verdict(self, flow: Flow) -> BlockingRule | None:
         """Return what drops the flow's packet; None if it passes."""
         last = _LastRule()
         with rules_only(self._netfilter):
@@ -185,14 +185,14 @@ class DryRun:
             if (each.table, each.chain, each.number) == where:
                 return each
         if not rule["number"]:
-            return Verdict(rule["table"], rule["chain"], None, version)
+            return BlockingRule(rule["table"], rule["chain"], None, version)
         chain = self._netfilter.made_tables[rule["table"]].present[rule["chain"]]
         found = chain.rules[rule["number"] - 1]
-        return Verdict(rule["table"], chain.name, found.spec, version, found.owner)
+        return BlockingRule(rule["table"], chain.name, found.spec, version, found.owner)
 
     def verdicts(
         self, flow: Flow, field: str, addresses: Iterable[int]
-    ) -> Iterator[tuple[Verdict, Sequence[int]]]:
+    ) -> Iterator[tuple[BlockingRule, Sequence[int]]]:
         """Yield what drops the flow with each address as its ``src`` or ``dst``.
 
         Addresses that no rule distinguishes share one evaluation.
@@ -200,7 +200,7 @@ class DryRun:
         groups: dict[Hashable, list[int]] = {}
         for address in addresses:
             groups.setdefault(self._labels.of(address), []).append(address)
-        found: dict[Verdict | None, list[int]] = {}
+        found: dict[BlockingRule | None, list[int]] = {}
         for ips in groups.values():
             each = flow._replace(src=ips[0]) if field == "src" else flow._replace(dst=ips[0])
             found.setdefault(self.verdict(each), []).extend(ips)

@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.meta import controller_of, labels_of, uid_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.agents.scheduler.core.findings import Finding
+    from podwire.agents.scheduler.core.findings import NodeAssessment
     from podwire.agents.scheduler.core.resources import Amounts
     from podwire.emulator.kube.apimachinery.hostports import HostPort
 
@@ -114,7 +114,7 @@ class NodeInfo:
         self.nonzero: tuple[int, int] = (0, 0)
         self.groups: Counter[str] = Counter()
         # See ``findings.look``; every change of the above drops them.
-        self.findings: dict[str, Finding] = {}
+        self.findings: dict[str, NodeAssessment] = {}
 
     def set_node(self, node: Mapping[str, Any] | None) -> None:
         """Set the node object."""

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 MAX_KEPT: Final = 16
 
 
-class Finding(NamedTuple):
+class NodeAssessment(NamedTuple):
     """``against`` explains why the pod cannot run there, see ``reasons_not_to_fit``.
 
     The others are parts of the node's score: the taints that ask the pod to stay away, the weights
@@ -36,17 +36,17 @@ class Finding(NamedTuple):
     resources: int
 
 
-def evaluate(pod: PodInfo, nodes: Iterable[NodeInfo]) -> Iterator[Finding]:
+def evaluate(pod: PodInfo, nodes: Iterable[NodeInfo]) -> Iterator[NodeAssessment]:
     """What a pod finds on each node; remembered."""
     signature = pod.signature
     return (info.findings.get(signature) or _evaluate(pod, info) for info in nodes)
 
 
-def _evaluate(pod: PodInfo, info: NodeInfo) -> Finding:
+def _evaluate(pod: PodInfo, info: NodeInfo) -> NodeAssessment:
     if len(info.findings) >= MAX_KEPT:
         info.findings.clear()
     shares = _shares(pod, info)
-    found = info.findings[pod.signature] = Finding(
+    found = info.findings[pod.signature] = NodeAssessment(
         reasons_not_to_fit(pod, info),
         _preferred_taints(pod, info),
         _fulfilled_wishes(pod, info),

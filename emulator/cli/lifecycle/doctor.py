@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable
 
-    from podwire.emulator.cluster.client.machine_checks import Finding
+    from podwire.emulator.cluster.client.machine_checks import CheckResult
 
 WIDTH: Final = 25
 
@@ -30,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
     return 0 if is_well else 1
 
 
-def _print(findings: Iterable[Finding]) -> bool:
+def _print(findings: Iterable[CheckResult]) -> bool:
     is_well = True
     for finding in findings:
         is_well &= finding.is_there

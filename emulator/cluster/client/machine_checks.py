@@ -47,7 +47,7 @@ PORTS: Final = (
 )
 
 
-class Finding(NamedTuple):
+class CheckResult(NamedTuple):
     """The result of one check: ``text`` is the finding, or the problem and its fix."""
 
     what: str
@@ -55,23 +55,23 @@ class Finding(NamedTuple):
     text: str
 
 
-def clusters() -> Iterator[Finding]:
+def clusters() -> Iterator[CheckResult]:
     """What ``podwire up`` needs."""
     yield _python()
     if not has_real_time():
-        yield Finding("real time", False, NEEDS_LINUX)
+        yield CheckResult("real time", False, NEEDS_LINUX)
         return
     for check in (_tuning, _packet_path, _open_files, _loopback, _ports, _home, _kubectl):
         yield check()
 
 
-def real_programs() -> Iterator[Finding]:
+def real_programs() -> Iterator[CheckResult]:
     """What real programs in pods need."""
     failure = trials.attempt(trials.use_user_namespace)
     if failure is not None:
-        yield Finding("user namespaces", False, explain(trials.read_machine(), *failure))
+        yield CheckResult("user namespaces", False, explain(trials.read_machine(), *failure))
         return
-    yield Finding("user namespaces", True, "allowed")
+    yield CheckResult("user namespaces", True, "allowed")
     yield _host_link()
     yield _ipv6()
     with tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-") as folder:
@@ -82,25 +82,25 @@ def real_programs() -> Iterator[Finding]:
     yield _cpu_time()
 
 
-def _ipv6() -> Finding:
+def _ipv6() -> CheckResult:
     if link_device.has_ipv6():
-        return Finding("IPv6", True, "supported by the kernel")
+        return CheckResult("IPv6", True, "supported by the kernel")
     text = (
         "the kernel has none (see ipv6.disable in /proc/cmdline), so real programs get only IPv4; "
         "emulated pods are not affected"
     )
-    return Finding("IPv6", False, text)
+    return CheckResult("IPv6", False, text)
 
 
-def _users_of_root() -> Finding:
+def _users_of_root() -> CheckResult:
     what = "users in containers"
     if obstacle := root_ids.obstacle():
-        return Finding(what, False, f"none, so real images cannot run: {obstacle}")
+        return CheckResult(what, False, f"none, so real images cannot run: {obstacle}")
     text = f"{root_ids.ID_COUNT} unprivileged IDs from {root_ids.FIRST_ID}; never the host's root"
     return _tried(what, text, lambda: root_ids.enter_nested(0))
 
 
-def _users() -> Finding:
+def _users() -> CheckResult:
     what = "users in containers"
     granted = user_namespace.granted_ids()
     if granted is None:
@@ -111,18 +111,18 @@ def _users() -> Finding:
             f"your user, run: sudo usermod --add-subuids {ids} --add-subgids {ids} {name}"
         )
     elif user_namespace.has_other_users():
-        return Finding(what, True, f"{granted.users[1].size} (/etc/subuid)")
+        return CheckResult(what, True, f"{granted.users[1].size} (/etc/subuid)")
     else:
         remedy = "newuidmap or newgidmap rejects the ranges in /etc/subuid and /etc/subgid"
-    return Finding(what, False, f"only one, so programs cannot switch users; {remedy}")
+    return CheckResult(what, False, f"only one, so programs cannot switch users; {remedy}")
 
 
-def _cpu_time() -> Finding:
+def _cpu_time() -> CheckResult:
     what = "CPU limits"
     group = delegated_group()
     if group is not None:
-        return Finding(what, True, f"enforced by cgroups in {group}")
-    return Finding(
+        return CheckResult(what, True, f"enforced by cgroups in {group}")
+    return CheckResult(
         what,
         False,
         "not enforced: no cgroup with the cpu controller is delegated to your user; under "
@@ -134,20 +134,20 @@ def _overlay_in(folder: str) -> Callable[[], None]:
     return lambda: trials.use_overlay(folder)
 
 
-def _tried(what: str, text: str, work: Callable[[], object]) -> Finding:
+def _tried(what: str, text: str, work: Callable[[], object]) -> CheckResult:
     failure = trials.attempt(work)
-    return Finding(what, failure is None, text if failure is None else failure.text)
+    return CheckResult(what, failure is None, text if failure is None else failure.text)
 
 
-def _host_link() -> Finding:
+def _host_link() -> CheckResult:
     what = "virtual network devices"
     tap = trials.attempt(trials.use_tap)
     if tap is None:
-        return Finding(what, True, TUN_DEVICE)
+        return CheckResult(what, True, TUN_DEVICE)
     veth = trials.attempt(trials.use_veth)
     if veth is None:
-        return Finding(what, True, f"veth and packet sockets ({TUN_DEVICE}: {tap.text})")
-    return Finding(
+        return CheckResult(what, True, f"veth and packet sockets ({TUN_DEVICE}: {tap.text})")
+    return CheckResult(
         what,
         False,
         f"{TUN_DEVICE}: {tap.text}, and veth: {veth.text}; load the kernel module tun or veth "
@@ -155,29 +155,29 @@ def _host_link() -> Finding:
     )
 
 
-def _python() -> Finding:
+def _python() -> CheckResult:
     wanted = ".".join(map(str, PYTHON))
     is_there = sys.version_info >= PYTHON
     found = f"{platform.python_version()} on {platform.system()} {platform.release()}"
     more = "" if is_there else f"; Podwire needs {wanted} or newer"
-    return Finding("Python", is_there, found + more)
+    return CheckResult("Python", is_there, found + more)
 
 
-def _tuning() -> Finding:
+def _tuning() -> CheckResult:
     try:
         tuning.check_variable()
     except UsageError as error:
-        return Finding("CPython tuning", False, str(error))
+        return CheckResult("CPython tuning", False, str(error))
     reason = tuning.reason_disabled()
     text = f"off ({reason}); nodes of large clusters need about three times the memory"
-    return Finding("CPython tuning", True, text if reason else "on")
+    return CheckResult("CPython tuning", True, text if reason else "on")
 
 
-def _packet_path() -> Finding:
-    return Finding("packet path", *packet_path.describe())
+def _packet_path() -> CheckResult:
+    return CheckResult("packet path", *packet_path.describe())
 
 
-def _open_files() -> Finding:
+def _open_files() -> CheckResult:
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     nodes = MOST_NODES
     if hard != resource.RLIM_INFINITY:
@@ -185,18 +185,18 @@ def _open_files() -> Finding:
     text = f"enough for {nodes} nodes"
     if nodes < FEWEST_NODES:
         text += f": this user's limit is {hard}; raise it in /etc/security/limits.conf"
-    return Finding("open files", nodes >= FEWEST_NODES, text)
+    return CheckResult("open files", nodes >= FEWEST_NODES, text)
 
 
-def _loopback() -> Finding:
+def _loopback() -> CheckResult:
     error = _bind(f"127.{FIRST_RANGE}.1.1", socket.SOCK_DGRAM, 0)
     if error is None:
-        return Finding("loopback", True, "all of 127.0.0.0/8")
+        return CheckResult("loopback", True, "all of 127.0.0.0/8")
     text = f"{error.strerror}; PODWIRE_UNDERLAY=shared lets all nodes share 127.0.0.1"
-    return Finding("loopback addresses", False, text)
+    return CheckResult("loopback addresses", False, text)
 
 
-def _ports() -> Finding:
+def _ports() -> CheckResult:
     """A server that listens at all addresses has its port in every cluster's block."""
     for kind, port in PORTS:
         errors = [_bind(f"127.{n}.255.1", kind, port) for n in (FIRST_RANGE, LAST_RANGE)]
@@ -206,8 +206,8 @@ def _ports() -> Finding:
                 f"{port}/{protocol} is in use on all addresses; stop the program that uses it "
                 f"(ss -lnp 'sport = :{port}'), or bind it to a single address"
             )
-            return Finding("ports", False, text)
-    return Finding("ports", True, ", ".join(str(port) for _, port in PORTS) + " are free")
+            return CheckResult("ports", False, text)
+    return CheckResult("ports", True, ", ".join(str(port) for _, port in PORTS) + " are free")
 
 
 def _bind(host: str, kind: int, port: int) -> OSError | None:
@@ -227,7 +227,7 @@ def _existing_home() -> str:
     return str(folder)
 
 
-def _home() -> Finding:
+def _home() -> CheckResult:
     what = "state directory"
     try:
         folder = _existing_home()
@@ -235,10 +235,10 @@ def _home() -> Finding:
             free = shutil.disk_usage(folder).free // 2**20
     except (OSError, UsageError) as error:
         text = error.strerror if isinstance(error, OSError) else error
-        return Finding(what, False, f"{text}; set PODWIRE_HOME to a writable directory")
-    return Finding(what, True, f"{home()}, {free} MiB free")
+        return CheckResult(what, False, f"{text}; set PODWIRE_HOME to a writable directory")
+    return CheckResult(what, True, f"{home()}, {free} MiB free")
 
 
-def _kubectl() -> Finding:
+def _kubectl() -> CheckResult:
     """Never fails: there is a built-in one."""
-    return Finding("kubectl", True, advice() or str(find_kubectl()))
+    return CheckResult("kubectl", True, advice() or str(find_kubectl()))

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.fabric.layout import Layout
-    from podwire.emulator.cluster.spec.fabric.machines import Site
+    from podwire.emulator.cluster.spec.fabric.machines import FabricContext
     from podwire.emulator.cluster.spec.options import ClusterOptions
     from podwire.emulator.net.addr import Prefix
 
@@ -95,11 +95,11 @@ def client_addresses(
     return found
 
 
-def _site(spec: ClusterSpec, client_count: int) -> Site:
-    from podwire.emulator.cluster.spec.fabric.machines import Site
+def _site(spec: ClusterSpec, client_count: int) -> FabricContext:
+    from podwire.emulator.cluster.spec.fabric.machines import FabricContext
 
     ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge)
-    return Site(spec.segment, spec.zones, client_count, ranges)
+    return FabricContext(spec.segment, spec.zones, client_count, ranges)
 
 
 def _check_nodes(spec: ClusterSpec, options: ClusterOptions) -> None:

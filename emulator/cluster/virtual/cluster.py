@@ -31,7 +31,12 @@ from podwire.emulator.cluster.state.credentials import ADMIN
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
-from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
+from podwire.emulator.cluster.virtual.hosts import (
+    Component,
+    NodeHost,
+    SharedInfrastructure,
+    etcd_host,
+)
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
 from podwire.emulator.cluster.virtual.supervisor import VirtualSupervisor
 from podwire.emulator.cluster.virtual.unsupported import check_supported
@@ -63,7 +68,7 @@ class VirtualCluster:
         self.plan = plan = simulated_plan(spec, directory)
         self.credentials = seeded_credentials(world, plan)
         self.admin = kubeconfig(plan, self.credentials, ADMIN)
-        site = Site(world)
+        site = SharedInfrastructure(world)
         # Connects ``NodeClient``s to the ``control`` addresses in ``status``.
         self.control = site.control
         self.servers = {

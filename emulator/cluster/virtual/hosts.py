@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     Run = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
 
-class Site:
+class SharedInfrastructure:
     """What the hosts of one cluster share: link layer, control channel, peers and faults.
 
     The daemons' sockets between the emulated addresses in ``direct`` bypass the emulated kernels.
@@ -71,7 +71,7 @@ class Site:
 class Component:
     """A component on its simulated ``host``; it can be started again after it has stopped."""
 
-    def __init__(self, site: Site, name: str, run: Run, *addresses: str) -> None:
+    def __init__(self, site: SharedInfrastructure, name: str, run: Run, *addresses: str) -> None:
         self.name = name
         self.host = site.world.host(name, *addresses)
         self.is_ready = False
@@ -120,7 +120,7 @@ class Component:
         await self.host.crash()
 
 
-def etcd_host(site: Site, plan: ClusterPlan) -> Component:
+def etcd_host(site: SharedInfrastructure, plan: ClusterPlan) -> Component:
     """Return the host of the plan's etcd."""
     run = functools.partial(etcd.run, plan, transport=site.control)
     return Component(site, "etcd", run, plan.etcd_host)
@@ -131,7 +131,7 @@ class NodeHost(Component):
 
     node: Node
 
-    def __init__(self, site: Site, config: NodeConfig) -> None:
+    def __init__(self, site: SharedInfrastructure, config: NodeConfig) -> None:
         self.config = dataclasses.replace(config, fault_store=site.faults)
         site.faults.addresses.append(str(config.control_socket))
         self.address = format_ip(config.ip)

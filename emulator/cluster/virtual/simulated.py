@@ -29,7 +29,12 @@ from podwire.emulator.cluster.components.nodes import node_config, node_configs,
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.state.credentials import CONTROLLERS
-from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
+from podwire.emulator.cluster.virtual.hosts import (
+    Component,
+    NodeHost,
+    SharedInfrastructure,
+    etcd_host,
+)
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
 from podwire.emulator.cluster.virtual.simulated_servers import SimulatedApi
 from podwire.emulator.net.addr import Prefix, format_ip
@@ -92,7 +97,9 @@ async def start_nodes(
         spec = dataclasses.replace(routed, network=network)
     plan = simulated_plan(spec, root)
     credentials, api = seeded_credentials(world, plan), SimulatedApi()
-    site = Site(world, {format_ip(node.ip) for node in spec.nodes} if direct else ())
+    site = SharedInfrastructure(
+        world, {format_ip(node.ip) for node in spec.nodes} if direct else ()
+    )
 
     async def run_control_plane(env: RoleEnv) -> None:
         await api.listen(plan.api_host, plan.api_port)
@@ -134,7 +141,7 @@ class SimulatedNode:
 
     def __init__(
         self,
-        site: Site,
+        site: SharedInfrastructure,
         config: NodeConfig,
         plan: ClusterPlan,
         credentials: Credentials,

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.virtual.hosts import Component, Site
+    from podwire.emulator.cluster.virtual.hosts import Component, SharedInfrastructure
     from podwire.emulator.host.sockets.control import Call, Handler
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.topology import State, Topology
@@ -25,7 +25,7 @@ class VirtualSupervisor:
 
     def __init__(
         self,
-        site: Site,
+        site: SharedInfrastructure,
         plan: ClusterPlan,
         components: Mapping[str, Component],
         failed: Mapping[str, ProcessFault],

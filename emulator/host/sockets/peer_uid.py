@@ -21,9 +21,9 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.host.sockets.core.peer_uid import (
     MAX_REPORTED,
     ROOT,
+    PeerAdmission,
     Reports,
     Sources,
-    Verdict,
     authorize_connection,
     authorize_sender,
     authorize_server,
@@ -192,20 +192,22 @@ class PeerUidCheck:
 
     # -- decisions ---------------------------------------------------------------------------------
 
-    def authorize(self, client: tuple[Any, ...], server: Endpoint) -> Verdict:
+    def authorize(self, client: tuple[Any, ...], server: Endpoint) -> PeerAdmission:
         """Decide on an accepted connection."""
         near = endpoint(client)
         record = self._find(TCP, near, server)
         return authorize_connection(record, near, server, os.geteuid(), self._owners.reports_closed)
 
-    def authorize_server(self, host: str, port: int) -> Verdict:
+    def authorize_server(self, host: str, port: int) -> PeerAdmission:
         """Decide on a server at an address that is to be ours."""
         if not is_loopback(host) or not self._is_supported():
-            return Verdict(True)
+            return PeerAdmission(True)
         server = endpoint((host, port))
         return authorize_server(self._find(TCP, server, (bytes(len(server[0])), 0)), os.geteuid())
 
-    def authorize_source(self, source: Address, server: Endpoint, *, is_node: bool) -> Verdict:
+    def authorize_source(
+        self, source: Address, server: Endpoint, *, is_node: bool
+    ) -> PeerAdmission:
         """Decide on datagrams from an address."""
         return authorize_sender(
             self._find(UDP, server, endpoint(source)),
@@ -225,7 +227,7 @@ class PeerUidCheck:
 
     # -- rejections --------------------------------------------------------------------------------
 
-    def report(self, what: str, verdict: Verdict) -> str:
+    def report(self, what: str, verdict: PeerAdmission) -> str:
         """Log a rejection, rate-limited; return the message for the client."""
         who = "a process that has exited" if verdict.uid is None else f"user {name_of(verdict.uid)}"
         allowed = " and ".join(dict.fromkeys(map(name_of, (os.geteuid(), ROOT))))

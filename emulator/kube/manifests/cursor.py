@@ -19,7 +19,7 @@ MAX_KEY_LENGTH: Final = 80
 ITEMS: Final = "items"
 
 
-class Place(NamedTuple):
+class TextPosition(NamedTuple):
     """A position in a text; lines count from 1, and columns and the offset from 0."""
 
     line: int
@@ -30,13 +30,13 @@ class Place(NamedTuple):
         return f"line {self.line}, column {self.column + 1}"
 
 
-START: Final = Place(1, 0, 0)
+START: Final = TextPosition(1, 0, 0)
 
 
 class ManifestError(UsageError):
     """A text cannot be read."""
 
-    def __init__(self, place: Place, problem: str) -> None:
+    def __init__(self, place: TextPosition, problem: str) -> None:
         super().__init__(f"{place}: {problem}")
         self.place, self.problem = place, problem
 
@@ -49,20 +49,20 @@ class Warnings:
     """The places where a text loses a value, which kubectl accepts without a word."""
 
     def __init__(self) -> None:
-        self.found: list[tuple[Place, str]] = []
+        self.found: list[tuple[TextPosition, str]] = []
 
-    def repeated_key(self, place: Place, key: str) -> None:
+    def repeated_key(self, place: TextPosition, key: str) -> None:
         """Report a key that has two different values."""
         hint = "is a line with --- missing?" if key in ("kind", "metadata") else "remove one"
         problem = f"the key {_quoted(key)} has two different values"
         self._add(place, f"{problem}, and the last one is used, as in kubectl; {hint}")
 
-    def overridden_key(self, place: Place, key: str) -> None:
+    def overridden_key(self, place: TextPosition, key: str) -> None:
         """Report a key whose value a later merge key replaces."""
         problem = f"<< replaces the value of the key {_quoted(key)}, as in kubectl"
         self._add(place, f"{problem}; to keep that value, put << before the key")
 
-    def _add(self, place: Place, text: str) -> None:
+    def _add(self, place: TextPosition, text: str) -> None:
         if len(self.found) < MAX_WARNINGS:
             self.found.append((place, text))
         elif len(self.found) == MAX_WARNINGS:
@@ -76,7 +76,7 @@ def _quoted(key: str) -> str:
 class Cursor(Protocol):
     """A parser that is at a value, which is either read as a whole or entered."""
 
-    def place(self) -> Place:
+    def place(self) -> TextPosition:
         """Return where the current value begins."""
 
     def documents(self) -> Iterator[None]:

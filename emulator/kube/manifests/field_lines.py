@@ -13,10 +13,10 @@ from podwire.emulator.kube.apimachinery.fielderrors import dotted
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.kube.manifests.cursor import Place
+    from podwire.emulator.kube.manifests.cursor import TextPosition
 
 
-def line_of(text: str, place: Place, field: str) -> int:
+def line_of(text: str, place: TextPosition, field: str) -> int:
     """Return the line of a field of the object at ``place``, or else of its nearest parent."""
     rest = text[place.offset : place.offset + MAX_OBJECT_BYTES]
     indent = "" if rest.startswith("{") else " " * place.column

@@ -12,7 +12,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.emulator.base.files.yaml_limits import MAX_DEPTH, TOO_DEEP, LimitError, utf8_size
-from podwire.emulator.kube.manifests.cursor import ITEMS, START, ManifestError, Place
+from podwire.emulator.kube.manifests.cursor import ITEMS, START, ManifestError, TextPosition
 from podwire.emulator.kube.manifests.scalars import json_number
 
 if TYPE_CHECKING:
@@ -51,14 +51,14 @@ class JsonCursor:
         )
         self._decode = decoder.raw_decode
 
-    def place(self) -> Place:
+    def place(self) -> TextPosition:
         """See ``Cursor``."""
         line, column, known = self._place
         if lines := self._text.count("\n", known, self._offset):
             column = self._offset - self._text.rfind("\n", known, self._offset) - 1
         else:
             column += self._offset - known
-        self._place = Place(line + lines, column, self._offset)
+        self._place = TextPosition(line + lines, column, self._offset)
         return self._place
 
     def documents(self) -> Iterator[None]:

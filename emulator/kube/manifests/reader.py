@@ -14,7 +14,7 @@ from podwire.emulator.kube.manifests.cursor import (
     ITEMS,
     START,
     ManifestError,
-    Place,
+    TextPosition,
     TooLargeError,
     Warnings,
 )
@@ -50,13 +50,13 @@ class Entry(NamedTuple):
     """What a text has in the place of an object: any value but an empty one, not yet validated."""
 
     value: Any
-    place: Place
+    place: TextPosition
 
 
 class _JsonEnd(NamedTuple):
     """Where the JSON documents of a text end, and why."""
 
-    rest: Place
+    rest: TextPosition
     # The entries of the rest that have been yielded: a list may turn out not to be JSON after some
     # items.
     yielded: int = 0
@@ -73,7 +73,7 @@ class Reader:
         self.has_lists = False
         self._budget = budget
         # The places of the items that wait for the end of their list, by their ``id``.
-        self._places: dict[int, Place] = {}
+        self._places: dict[int, TextPosition] = {}
 
     def entries(self) -> Iterator[Entry]:
         """Yield each entry as soon as it is parsed; raises ManifestError."""
@@ -126,7 +126,7 @@ class Reader:
                 raise TooLargeError(cursor.place(), str(error.problem)) from None
         return _JsonEnd(cursor.rest)
 
-    def _yaml_entries(self, start: Place) -> Iterator[Entry]:
+    def _yaml_entries(self, start: TextPosition) -> Iterator[Entry]:
         self._budget.restart_object()
         cursor = YamlCursor(self.text, start, self._budget, self.warnings)
         try:
@@ -146,7 +146,7 @@ class Reader:
             problem = _EXCERPT.sub("", str(error.problem))
             raise ManifestError(place, f"invalid YAML: {problem}{self._hint(place)}") from None
 
-    def _hint(self, place: Place) -> str:
+    def _hint(self, place: TextPosition) -> str:
         end_of_line = self.text.find("\n", place.offset)
         before = self.text if end_of_line < 0 else self.text[:end_of_line]
         last_lines = before.rsplit("\n", _TEMPLATE_LINES)[-_TEMPLATE_LINES:]
@@ -159,7 +159,7 @@ class Reader:
         for value, place in self._read_objects(cursor):
             yield Entry(cursor.detached(value), place)
 
-    def _read_objects(self, cursor: Cursor) -> Iterator[tuple[Any, Place]]:
+    def _read_objects(self, cursor: Cursor) -> Iterator[tuple[Any, TextPosition]]:
         """Read an object, a list of objects, or an array of either."""
         if cursor.is_list():
             self._budget.count_object()
@@ -171,7 +171,7 @@ class Reader:
         if value is not _YIELDED:
             yield from self._flatten(value, place, {})
 
-    def _read_object(self, cursor: Cursor) -> Generator[tuple[Any, Place], None, Any]:
+    def _read_object(self, cursor: Cursor) -> Generator[tuple[Any, TextPosition], None, Any]:
         """Return the current value, or ``_YIELDED`` after yielding the items of a list.
 
         kubectl writes ``kind`` after ``items``.  Items that depend on it wait for the list's end.
@@ -209,7 +209,9 @@ class Reader:
         yield from self._flatten_list(mapping, start)
         return _YIELDED
 
-    def _flatten(self, value: Any, place: Place, inherited: Object) -> Iterator[tuple[Any, Place]]:
+    def _flatten(
+        self, value: Any, place: TextPosition, inherited: Object
+    ) -> Iterator[tuple[Any, TextPosition]]:
         """Yield the objects of a value that has been read as a whole."""
         if isinstance(value, list):
             for item in value:
@@ -222,7 +224,9 @@ class Reader:
         elif value:
             yield (inherited | value if inherited else value), place
 
-    def _flatten_list(self, mapping: Object, place: Place) -> Iterator[tuple[Any, Place]]:
+    def _flatten_list(
+        self, mapping: Object, place: TextPosition
+    ) -> Iterator[tuple[Any, TextPosition]]:
         if "kind" in mapping or "apiVersion" in mapping:
             self.has_lists = True
         return self._flatten(mapping.get(ITEMS), place, lists.inherited_by_items(mapping))
@@ -242,12 +246,12 @@ def _normalized(text: str) -> str:
     return text if text.endswith("\n") else text + "\n"
 
 
-def _place_of_character(text: str, character: str, start: Place) -> Place:
+def _place_of_character(text: str, character: str, start: TextPosition) -> TextPosition:
     offset = max(text.find(character, start.offset), start.offset)
     column = offset - text.rfind("\n", 0, offset) - 1
-    return Place(text.count("\n", 0, offset) + 1, column, offset)
+    return TextPosition(text.count("\n", 0, offset) + 1, column, offset)
 
 
-def _repeated_items(place: Place) -> ManifestError:
+def _repeated_items(place: TextPosition) -> ManifestError:
     """kubectl would ignore all objects of the first list, which have been yielded by now."""
     return ManifestError(place, 'a list has the key "items" twice; is a line with --- missing?')

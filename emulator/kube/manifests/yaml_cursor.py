@@ -14,7 +14,7 @@ import yaml
 from podwire.emulator.base.files.yaml_limits import limited_events
 from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.manifests import scalars
-from podwire.emulator.kube.manifests.cursor import ITEMS, Place
+from podwire.emulator.kube.manifests.cursor import ITEMS, TextPosition
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -32,7 +32,7 @@ _MERGE_TAG: Final = "tag:yaml.org,2002:merge"
 class YamlCursor:
     """A ``Cursor`` for the text from ``start`` on; raises YAMLError."""
 
-    def __init__(self, text: str, start: Place, budget: Budget, warnings: Warnings) -> None:
+    def __init__(self, text: str, start: TextPosition, budget: Budget, warnings: Warnings) -> None:
         self._start, self._warnings = start, warnings
         self._events = limited_events(text, budget, start=start.offset)
         self._next = self._events.__next__
@@ -41,17 +41,17 @@ class YamlCursor:
         # Aliases share the anchored value, which therefore never leaves this class.
         self._anchors: dict[str, Any] = {}
 
-    def place(self) -> Place:
+    def place(self) -> TextPosition:
         """See ``Cursor``."""
         return self.place_of(self._event and self._event.start_mark)
 
-    def place_of(self, mark: Any) -> Place:
+    def place_of(self, mark: Any) -> TextPosition:
         """Return the place in the whole text of a parser's mark, which may be None."""
         start = self._start
         if mark is None:
             return start
         column = mark.column + (0 if mark.line else start.column)
-        return Place(start.line + mark.line, column, start.offset + mark.index)
+        return TextPosition(start.line + mark.line, column, start.offset + mark.index)
 
     def documents(self) -> Iterator[None]:
         """See ``Cursor``."""

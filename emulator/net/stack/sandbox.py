@@ -8,8 +8,8 @@ Inside ``Sandbox.entered()``, which must not await anything, two mechanisms prot
   neighbors, forwarding databases, impairments, and the devices through which packets leave.
 
 A sandbox keeps what its packets have taught the kernel, so replies find their connections when it
-is entered again.  Where the kernel would draw or hash, the ``World`` chooses.  Only impairments
-that lose every packet apply, and rate limits are never exceeded.
+is entered again.  Where the kernel would draw or hash, the ``Surroundings`` choose.  Only
+impairments that lose every packet apply, and rate limits are never exceeded.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ Waiting = dict[tuple["Device", int], list["Packet"]]
 _Attribute = tuple[object, str, object]
 
 
-class World(Protocol):
+class Surroundings(Protocol):
     """Stands in for everything outside the packet path."""
 
     def sockets_of(self, ns: NetNs) -> LocalDelivery:
@@ -95,7 +95,7 @@ def rules_only(netfilter: Netfilter) -> Iterator[None]:
 class Sandbox(Chance):
     """The state that imagined packets have created in one kernel."""
 
-    def __init__(self, kernel: Kernel, world: World) -> None:
+    def __init__(self, kernel: Kernel, world: Surroundings) -> None:
         self.kernel, self.world = kernel, world
         self.neighbours: dict[tuple[Device, int], bytes] = {}
         # Those of the current connection; the caller replaces it.

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.emulator.testing.plugin.virtual import VirtualTest
-    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.runs import Run
 
 
@@ -38,7 +38,7 @@ class Attempt:
         self._simulation = self._stack.enter_context(test.start())
         self._effects: SetupEffects | None = None
         self._shares_setup = False
-        self._setup_sites: set[Site] = set()
+        self._setup_sites: set[CodeLocation] = set()
 
     def run(self) -> Outcome:
         """Return only in the forks."""

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.emulator.testing.search.core.guide import Hits
-    from podwire.emulator.testing.search.core.reactor import Guidance, Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation, Guidance
     from podwire.emulator.testing.search.core.steps import Step
 
 
@@ -31,7 +31,7 @@ class ChaosPlan:
     # With this, faults are added to those of ``replay``.
     guidance: Guidance | None = None
     # What the blocks reached, if that is recorded.
-    reached: dict[Site, Hits] | None = None
+    reached: dict[CodeLocation, Hits] | None = None
     # A search may fork here, and change the fields above.
     before_first_block: Callable[[], None] | None = None
 

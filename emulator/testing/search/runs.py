@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping
 
     from podwire.emulator.testing.search.core.guide import Choice, Hits
-    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.core.steps import Step
     from podwire.emulator.testing.search.plan import ChaosPlan
 
@@ -57,7 +57,7 @@ class Outcome(NamedTuple):
     hosts: tuple[tuple[str, str], ...]
     # The place and the description of each error in served code.
     served_errors: tuple[tuple[str, str], ...]
-    reached: Mapping[Site, Hits]
+    reached: Mapping[CodeLocation, Hits]
     # Whether each label of ``sometimes`` was ever true.
     labels: Mapping[str, bool]
     # The files whose code ran before the first ``chaos()`` block.

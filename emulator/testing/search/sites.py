@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
     from podwire.emulator.testing.search.core.generator import Targets
-    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.core.steps import Step
     from podwire.emulator.testing.search.plan import ChaosPlan
 
@@ -45,11 +45,11 @@ def watching(
         length_s, begins = plan.length_s(block) or 0, plan.guidance.begins
         reactor = Reactor(uniform, plan.guidance, targets, kinds, length_s, planned)
     # A loop that runs a line many times without waiting is one hit.
-    last_hit: dict[Site, float] = {}
+    last_hit: dict[CodeLocation, float] = {}
     # The class of the fault that began at a moment, which counts for all sites of that moment.
     classes: dict[float, str] = {}
 
-    def note(site: Site) -> None:
+    def note(site: CodeLocation) -> None:
         if last_hit.get(site) == (now := loop.time()) or is_dead():
             return
         if site not in reached and len(reached) >= MAX_SITES:

@@ -12,7 +12,7 @@ from podwire.emulator.testing.instances.errors import MAX_ERRORS
 from podwire.emulator.testing.search.core.label_calls import labels_in
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.runs import Outcome
 
 
@@ -23,7 +23,7 @@ class Tally:
         self._file, self._test_name = file, test_name
         self._calm: Outcome | None = None
         self._runs = self._skipped = self._faults = 0
-        self._sites: set[Site] = set()
+        self._sites: set[CodeLocation] = set()
         self._labels: dict[str, bool] = {}
         # The first description of each distinct error in served code.
         self.errors: dict[str, str] = {}

@@ -10,7 +10,7 @@ from podwire.emulator.userland.ingress.program import NGINX_VERSION
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.proxy import request_headers
 from podwire.emulator.userland.nginx.core.response import Forward
-from podwire.emulator.userland.nginx.core.site import Site
+from podwire.emulator.userland.nginx.core.site import NginxSite
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.core.variables import Request
 from podwire.emulator.userland.nginx.programs import CONFIG
@@ -31,12 +31,12 @@ def backends(files: Files, server: tuple[str, int], urls: Iterable[Url]) -> list
     if all(each.port != server[1] for each in config.listens):
         return []
     upstreams = config.upstreams({each.host: [unbracketed(each.host)] for each in config.names})
-    site = Site(config, upstreams, files=files, hostname="", version=NGINX_VERSION)
+    site = NginxSite(config, upstreams, files=files, hostname="", version=NGINX_VERSION)
     return [_backend(site, server, *each) for each in urls]
 
 
 def _backend(
-    site: Site, server: tuple[str, int], scheme: str, host: str, path: str
+    site: NginxSite, server: tuple[str, int], scheme: str, host: str, path: str
 ) -> Backend | None:
     tls = ("TLSv1.3", "", host) if scheme == "https" else ("", "", "")
     request = Request("GET", path, "HTTP/1.1", (("Host", host),), server, server, 0, "", tls=tls)

@@ -22,7 +22,7 @@ from podwire.emulator.userland.nginx.core.response import (
     Forward,
     Response,
 )
-from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, ERROR_LOG, Site
+from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, ERROR_LOG, NginxSite
 from podwire.emulator.userland.nginx.core.variables import Request
 from podwire.emulator.userland.nginx.pages import error_time
 from podwire.emulator.userland.shell.http import (
@@ -76,7 +76,7 @@ class ConfiguredSite:
     def __init__(
         self,
         ctx: ContainerContext,
-        site: Site,
+        site: NginxSite,
         certificates: Mapping[Server, ssl.SSLContext] | None = None,
     ) -> None:
         self._ctx = ctx

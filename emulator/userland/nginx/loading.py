@@ -11,7 +11,7 @@ from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.net.addr import format_ip, parse_address, unbracketed
 from podwire.emulator.userland.nginx.configured import ConfiguredSite, write_line
 from podwire.emulator.userland.nginx.core.build import load
-from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, Site
+from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, NginxSite
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.pages import error_time
 
@@ -54,7 +54,7 @@ async def _load(
         from podwire.emulator.userland.nginx.secure import load_certificates
 
         certificates = load_certificates(config, ctx.files)
-    site = Site(
+    site = NginxSite(
         config,
         config.upstreams(addresses),
         files=ctx.files,

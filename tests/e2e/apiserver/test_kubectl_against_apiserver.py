@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 pytestmark = [
     pytest.mark.e2e,
@@ -53,12 +53,12 @@ def pod(name: str, **spec: Any) -> str:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[RunningApiServer]:
     async with api_server(tmp_path) as world:
         yield world
 
 
-async def test_apply_creates_changes_and_prunes_fields(world: World) -> None:
+async def test_apply_creates_changes_and_prunes_fields(world: RunningApiServer) -> None:
     async def apply(text: str) -> str:
         return await world.ok("apply", "-f", "-", stdin=text)
 
@@ -75,7 +75,7 @@ async def test_apply_creates_changes_and_prunes_fields(world: World) -> None:
     assert "generation: 2" in await world.ok("get", "deploy", "web", "-o", "yaml")
 
 
-async def test_diff_and_dry_run_change_nothing(world: World) -> None:
+async def test_diff_and_dry_run_change_nothing(world: RunningApiServer) -> None:
     await world.ok("apply", "-f", "-", stdin=DEPLOYMENT)
     changed = DEPLOYMENT.replace("1.7.9", "1.9")
     result = await world.kubectl("diff", "-f", "-", stdin=changed)
@@ -86,7 +86,7 @@ async def test_diff_and_dry_run_change_nothing(world: World) -> None:
     assert "1.7.9" in await world.ok("get", "deploy", "-o", "wide")
 
 
-async def test_typed_create_commands_send_protobuf(world: World) -> None:
+async def test_typed_create_commands_send_protobuf(world: RunningApiServer) -> None:
     for command, kind in (
         ("deployment d --image=nginx --replicas=2 --port=80 -- sh -c x", "deploy/d"),
         ("namespace n", "ns/n"),
@@ -126,7 +126,7 @@ def _within(wanted: Any, have: Any) -> bool:
     return bool(wanted == have)
 
 
-async def test_label_annotate_patch_set_edit_replace_and_rollout(world: World) -> None:
+async def test_label_annotate_patch_set_edit_replace_and_rollout(world: RunningApiServer) -> None:
     await world.ok("create", "-f", "-", stdin=DEPLOYMENT)
     await world.ok("label", "deploy", "web", "tier=front")
     await world.ok("annotate", "deploy", "web", "note=hi")
@@ -156,7 +156,7 @@ async def test_label_annotate_patch_set_edit_replace_and_rollout(world: World) -
     assert await world.ok("get", "deploy", "web", "-o", "jsonpath={.spec.replicas}") == "2"
 
 
-async def test_lists_select_sort_and_shape_output(world: World) -> None:
+async def test_lists_select_sort_and_shape_output(world: RunningApiServer) -> None:
     for name in ("b", "a"):
         await world.ok("create", "-f", "-", stdin=pod(name))
     await world.ok("create", "ns", "other")
@@ -181,7 +181,7 @@ async def test_lists_select_sort_and_shape_output(world: World) -> None:
     ]  # fmt: skip
 
 
-async def test_watch_prints_changes_as_they_come(world: World) -> None:
+async def test_watch_prints_changes_as_they_come(world: RunningApiServer) -> None:
     await world.ok("create", "-f", "-", stdin=pod("a"))
     process = await world.spawn("get", "pods", "-w")
     assert process.stdout is not None
@@ -198,7 +198,7 @@ async def test_watch_prints_changes_as_they_come(world: World) -> None:
         await process.communicate()
 
 
-async def test_delete_waits_for_a_graceful_pod(world: World) -> None:
+async def test_delete_waits_for_a_graceful_pod(world: RunningApiServer) -> None:
     await world.ok("create", "-f", "-", stdin=pod("a", nodeName="node-0"))
     process = await world.spawn("delete", "pod", "a")
 
@@ -214,7 +214,7 @@ async def test_delete_waits_for_a_graceful_pod(world: World) -> None:
     assert out == b'pod "a" deleted\n'
 
 
-async def test_invalid_manifests_get_the_upstream_error_messages(world: World) -> None:
+async def test_invalid_manifests_get_the_upstream_error_messages(world: RunningApiServer) -> None:
     async def create(text: str, *args: str) -> str:
         return await world.fails("create", "-f", "-", *args, stdin=text)
 
@@ -264,7 +264,7 @@ async def test_invalid_manifests_get_the_upstream_error_messages(world: World) -
     )
 
 
-async def test_node_ports_and_cluster_addresses_are_guarded(world: World) -> None:
+async def test_node_ports_and_cluster_addresses_are_guarded(world: RunningApiServer) -> None:
     await world.ok("create", "-f", "-", stdin=service("s1", 31000))
     port = "spec.ports[0].nodePort: Invalid value: "
     assert await world.fails("create", "-f", "-", stdin=service("s2", 31000)) == (
@@ -291,7 +291,7 @@ async def test_node_ports_and_cluster_addresses_are_guarded(world: World) -> Non
     )
 
 
-async def test_describe_explain_wait_and_small_commands(world: World) -> None:
+async def test_describe_explain_wait_and_small_commands(world: RunningApiServer) -> None:
     await world.ok("create", "-f", "-", stdin=DEPLOYMENT)
     await world.ok("expose", "deploy", "web", "--port=80", "--target-port=8080")
     assert "Replicas:               3 desired" in await world.ok("describe", "deploy", "web")
@@ -324,7 +324,7 @@ async def test_describe_explain_wait_and_small_commands(world: World) -> None:
     )
 
 
-async def test_custom_resources_are_served_like_built_in_ones(world: World) -> None:
+async def test_custom_resources_are_served_like_built_in_ones(world: RunningApiServer) -> None:
     definition = {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -373,7 +373,7 @@ async def test_custom_resources_are_served_like_built_in_ones(world: World) -> N
 
 
 @pytest.mark.parametrize("client", [c for c in ("bundled", "1.28", "1.30") if c in KUBECTLS])
-async def test_other_kubectls_create_apply_and_delete(world: World, client: str) -> None:
+async def test_other_kubectls_create_apply_and_delete(world: RunningApiServer, client: str) -> None:
     world.kubectl_path = KUBECTLS[client]
     await world.ok("create", "deployment", "d", "--image=nginx")
     await world.ok("apply", "-f", "-", stdin=DEPLOYMENT)
@@ -385,7 +385,7 @@ async def test_other_kubectls_create_apply_and_delete(world: World, client: str)
     await world.ok("delete", "deploy,svc", "web")
 
 
-async def test_server_side_apply_owns_removes_and_conflicts(world: World) -> None:
+async def test_server_side_apply_owns_removes_and_conflicts(world: RunningApiServer) -> None:
     async def apply(text: str, *args: str) -> str:
         return await world.ok("apply", "--server-side", *args, "-f", "-", stdin=text)
 

@@ -12,7 +12,7 @@ from tests.support.apiserver.api_servers import KUBECTLS, api_server, kubelet
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 pytestmark = [
     pytest.mark.e2e,
@@ -29,7 +29,7 @@ POD = {
 }
 
 
-async def _with_running_pod(world: World, port: int) -> None:
+async def _with_running_pod(world: RunningApiServer, port: int) -> None:
     node = {
         "apiVersion": "v1",
         "kind": "Node",

@@ -27,7 +27,7 @@ from tests.support.apiserver.extension_server import BASE, GROUP, VERSION, Wardl
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 Obj = dict[str, Any]
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -36,10 +36,12 @@ FLUNDERS = f"{BASE}/namespaces/default/flunders"
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 
-class Place:
+class AggregationSetup:
     """The API server, a session with it, and the extension server."""
 
-    def __init__(self, world: World, session: aiohttp.ClientSession, wardle: Wardle) -> None:
+    def __init__(
+        self, world: RunningApiServer, session: aiohttp.ClientSession, wardle: Wardle
+    ) -> None:
         self.world = world
         self.session = session
         self.wardle = wardle
@@ -84,7 +86,7 @@ class Place:
 
 
 @pytest.fixture
-async def place(tmp_path: Path) -> AsyncIterator[Place]:
+async def place(tmp_path: Path) -> AsyncIterator[AggregationSetup]:
     now = datetime.datetime.now(datetime.UTC)
     front = Authority(tmp_path / "front", now, "front-proxy-ca", "front-proxy-ca")
     pair = front.issue("front-proxy-client", "front-proxy-client")
@@ -99,7 +101,7 @@ async def place(tmp_path: Path) -> AsyncIterator[Place]:
                 headers={"Authorization": f"Bearer {TOKEN}"},
             )
         )
-        found = Place(world, session, wardle)
+        found = AggregationSetup(world, session, wardle)
         trusted = front.ca.cert.read_text()
         tls, found.bundle = server_tls(tmp_path / "own", ["wardle.default.svc"], trusted, now)
         runner = web.AppRunner(
@@ -116,7 +118,7 @@ async def place(tmp_path: Path) -> AsyncIterator[Place]:
         yield found
 
 
-async def test_requests_watches_and_upgrades_pass_through(place: Place) -> None:
+async def test_requests_watches_and_upgrades_pass_through(place: AggregationSetup) -> None:
     await place.register()
     spoofed = {"X-Remote-User": "root", "X-Remote-Group": "system:masters", "X-Mine": "1"}
     body = {"apiVersion": f"{GROUP}/{VERSION}", "kind": "Flunder", "metadata": {"name": "a"}}
@@ -160,7 +162,7 @@ async def test_requests_watches_and_upgrades_pass_through(place: Place) -> None:
         assert "not found" in await refused.text()
 
 
-async def test_the_group_is_in_every_list(place: Place) -> None:
+async def test_the_group_is_in_every_list(place: AggregationSetup) -> None:
     await place.register()
     _, found = await place.ask("GET", "/apis")
     names = [each["name"] for each in found["groups"]]
@@ -185,7 +187,7 @@ async def test_the_group_is_in_every_list(place: Place) -> None:
     assert b"io.k8s.api.core.v1.Pod" in data
 
 
-async def test_a_failing_server_is_unavailable_until_it_responds(place: Place) -> None:
+async def test_a_failing_server_is_unavailable_until_it_responds(place: AggregationSetup) -> None:
     place.wardle.is_broken = True
     code, made = await place.ask("POST", SERVICES, json=place.service())
     assert (code, made["status"]) == (201, {})
@@ -203,7 +205,9 @@ async def test_a_failing_server_is_unavailable_until_it_responds(place: Place) -
     assert (await place.ask("GET", FLUNDERS))[0] == 200
 
 
-async def test_certificates_are_verified_unless_verification_is_disabled(place: Place) -> None:
+async def test_certificates_are_verified_unless_verification_is_disabled(
+    place: AggregationSetup,
+) -> None:
     wrong = place.service(caBundle=base64.b64encode(place.foreign).decode())
     await place.ask("POST", SERVICES, json=wrong)
     found = await place.condition("FailedDiscoveryCheck")
@@ -218,7 +222,7 @@ async def test_certificates_are_verified_unless_verification_is_disabled(place: 
     await place.condition("Passed")
 
 
-async def test_deleting_an_api_service_frees_its_group(place: Place) -> None:
+async def test_deleting_an_api_service_frees_its_group(place: AggregationSetup) -> None:
     await place.register()
     definition = {
         "metadata": {"name": f"flunders.{GROUP}"},
@@ -255,7 +259,7 @@ async def test_deleting_an_api_service_frees_its_group(place: Place) -> None:
             await asyncio.sleep(0.02)
 
 
-async def test_owners_outlive_the_absence_of_their_server(place: Place) -> None:
+async def test_owners_outlive_the_absence_of_their_server(place: AggregationSetup) -> None:
     """The garbage collector follows the group, and deletes nothing while it is unavailable."""
     maps = "/api/v1/namespaces/default/configmaps"
 

@@ -17,25 +17,25 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def session_with(world: World, **headers: str) -> aiohttp.ClientSession:
+def session_with(world: RunningApiServer, **headers: str) -> aiohttp.ClientSession:
     context = ssl.create_default_context(cafile=world.pki.ca)
     connector = aiohttp.TCPConnector(ssl=context)
     return aiohttp.ClientSession(world.url, connector=connector, headers=headers)
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[RunningApiServer]:
     async with api_server(tmp_path) as world:
         yield world
 
 
 @pytest.fixture
-async def session(world: World) -> AsyncIterator[aiohttp.ClientSession]:
+async def session(world: RunningApiServer) -> AsyncIterator[aiohttp.ClientSession]:
     async with session_with(world, Authorization=f"Bearer {TOKEN}") as session:
         yield session
 
@@ -73,7 +73,7 @@ async def test_a_websocket_watch_closes_when_the_server_stops(tmp_path: Path) ->
 
 
 async def test_logs_come_over_websocket_as_bytes(
-    world: World, session: aiohttp.ClientSession
+    world: RunningApiServer, session: aiohttp.ClientSession
 ) -> None:
     async with kubelet(world.pki) as (fake, port):
         fake.log = b"\xff one\n"
@@ -124,7 +124,7 @@ async def test_no_page_of_another_site_can_watch(
 
 
 async def test_the_dashboard_is_served_to_those_who_may_use_the_api(
-    world: World, session: aiohttp.ClientSession
+    world: RunningApiServer, session: aiohttp.ClientSession
 ) -> None:
     async with session.get("/ui", allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (307, "ui/")

@@ -23,7 +23,7 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer
-from tests.support.apiserver.api_servers import World, api_server
+from tests.support.apiserver.api_servers import RunningApiServer, api_server
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -49,7 +49,7 @@ async def etcd(tmp_path: Path) -> AsyncIterator[EtcdClient]:
 
 
 @contextlib.asynccontextmanager
-async def cluster(folder: Path, etcd: EtcdClient) -> AsyncIterator[World]:
+async def cluster(folder: Path, etcd: EtcdClient) -> AsyncIterator[RunningApiServer]:
     roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
     store = EtcdStore(etcd, real_clock().monotonic)
     async with api_server(

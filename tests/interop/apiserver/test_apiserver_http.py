@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 PODS = "/api/v1/namespaces/default/pods"
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -38,7 +38,7 @@ INITIAL = {
 class Client:
     """A session with the cluster's token."""
 
-    def __init__(self, world: World, session: aiohttp.ClientSession) -> None:
+    def __init__(self, world: RunningApiServer, session: aiohttp.ClientSession) -> None:
         self.world = world
         self.session = session
 
@@ -76,7 +76,7 @@ class Stream:
         return kind, obj["metadata"]["name"]
 
 
-def session_with(world: World) -> aiohttp.ClientSession:
+def session_with(world: RunningApiServer) -> aiohttp.ClientSession:
     context = ssl.create_default_context(cafile=world.pki.ca)
     return aiohttp.ClientSession(
         world.url,

@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.rest import EVENT_BATCH
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer
-from tests.support.apiserver.api_servers import TOKEN, World, api_server
+from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -42,7 +42,7 @@ async def etcd(tmp_path: Path) -> AsyncIterator[EtcdClient]:
 
 
 @contextlib.asynccontextmanager
-async def http(world: World) -> AsyncIterator[aiohttp.ClientSession]:
+async def http(world: RunningApiServer) -> AsyncIterator[aiohttp.ClientSession]:
     context = ssl.create_default_context(cafile=world.pki.ca)
     async with aiohttp.ClientSession(
         world.url,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from tests.support.apiserver.api_servers import TOKEN, World, api_server
+from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -19,13 +19,13 @@ REVIEWS = "/apis/authorization.k8s.io/v1"
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[RunningApiServer]:
     async with api_server(tmp_path, rbac=True) as made:
         yield made
 
 
 async def ask(
-    world: World, method: str, path: str, body: Any = None, **headers: str
+    world: RunningApiServer, method: str, path: str, body: Any = None, **headers: str
 ) -> tuple[int, Any]:
     """One request, by default as an administrator; ``Impersonate_User`` and the like are others."""
     sent = {"Authorization": f"Bearer {TOKEN}"}
@@ -38,7 +38,9 @@ async def ask(
         return answer.status, json.loads(await answer.read())
 
 
-async def test_kubectl_creates_bindings_checks_access_and_is_denied(world: World) -> None:
+async def test_kubectl_creates_bindings_checks_access_and_is_denied(
+    world: RunningApiServer,
+) -> None:
     await world.ok("create", "role", "reader", "--verb=get,list", "--resource=configmaps")
     await world.ok("create", "rolebinding", "jane", "--role=reader", "--user=jane")
     await world.ok("create", "configmap", "m")
@@ -69,7 +71,7 @@ async def test_kubectl_creates_bindings_checks_access_and_is_denied(world: World
     assert f': RBAC: role.{GROUP} "writer" not found' in error
 
 
-async def test_impersonation_without_permission_is_forbidden(world: World) -> None:
+async def test_impersonation_without_permission_is_forbidden(world: RunningApiServer) -> None:
     code, token = await ask(
         world, "POST", "/api/v1/namespaces/default/serviceaccounts",
         {"metadata": {"name": "bot"}},
@@ -95,7 +97,9 @@ async def test_impersonation_without_permission_is_forbidden(world: World) -> No
     assert (await ask(world, "GET", "/api/v1/nodes", **bot))[0] == 200
 
 
-async def test_access_and_token_reviews_give_correct_results_for_other_users(world: World) -> None:
+async def test_access_and_token_reviews_give_correct_results_for_other_users(
+    world: RunningApiServer,
+) -> None:
     await world.ok("create", "clusterrolebinding", "v", "--clusterrole=system:node", "--group=dev")
     asked = {"verb": "list", "resource": "pods", "namespace": "default"}
     spec: dict[str, Any] = {"user": "ann", "groups": ["dev"], "resourceAttributes": asked}
@@ -128,7 +132,7 @@ async def test_access_and_token_reviews_give_correct_results_for_other_users(wor
     assert "authenticated" not in said["status"]
 
 
-async def test_a_namespace_editor_cannot_escalate_to_admin(world: World) -> None:
+async def test_a_namespace_editor_cannot_escalate_to_admin(world: RunningApiServer) -> None:
     verbs = "--verb=get,create,patch,update"
     await world.ok("create", "role", "boss", verbs, "--resource=roles,rolebindings,pods")
     await world.ok("create", "rolebinding", "boss", "--role=boss", "--user=eve")
@@ -156,7 +160,7 @@ async def test_a_namespace_editor_cannot_escalate_to_admin(world: World) -> None
         assert '{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}' in refused
 
 
-async def test_anonymous_users_can_read_what_is_public_or_granted(world: World) -> None:
+async def test_anonymous_users_can_read_what_is_public_or_granted(world: RunningApiServer) -> None:
     nobody = {"Authorization": ""}
     assert (await ask(world, "GET", "/version", **nobody))[0] == 200
     code, said = await ask(world, "GET", "/api", **nobody)

@@ -10,7 +10,7 @@ import pytest
 
 from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.emulator.base.rng import seeded_rng
-from tests.support.apiserver.api_servers import TOKEN, World, api_server
+from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -21,13 +21,13 @@ MERGE = {"Content-Type": "application/merge-patch+json"}
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[RunningApiServer]:
     async with api_server(tmp_path) as made:
         yield made
 
 
 @pytest.fixture
-async def session(world: World) -> AsyncIterator[aiohttp.ClientSession]:
+async def session(world: RunningApiServer) -> AsyncIterator[aiohttp.ClientSession]:
     async with aiohttp.ClientSession(
         world.url,
         connector=aiohttp.TCPConnector(ssl=False),
@@ -113,7 +113,7 @@ async def test_an_absurd_quantity_is_handled_quickly(
 
 
 async def test_anonymous_requests_are_forbidden_with_the_user_name_in_the_error(
-    world: World,
+    world: RunningApiServer,
 ) -> None:
     """With --anonymous-auth, no credentials mean system:anonymous, and invalid ones get 401."""
     async with aiohttp.ClientSession(

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
     from pathlib import Path
 
-    from tests.support.apiserver.api_servers import World as ApiServer
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 Object = dict[str, Any]
 NODE_NAMES = ("node-0", "node-1", "node-2")
@@ -60,10 +60,10 @@ async def until(
         raise AssertionError(f"not within {within_s} s: {what}") from None
 
 
-class World:
+class ControlPlaneSetup:
     """A control plane with three nodes whose kubelet only pretends."""
 
-    def __init__(self, server: ApiServer, client: RestClient, kubelet: FakeKubelet) -> None:
+    def __init__(self, server: RunningApiServer, client: RestClient, kubelet: FakeKubelet) -> None:
         self.server, self.client, self.kubelet = server, client, kubelet
         self.skipped_s = 0.0
         real = real_clock()
@@ -121,12 +121,12 @@ class World:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[ControlPlaneSetup]:
     async with api_server(tmp_path) as server:
         ca_pem = (tmp_path / "ca.crt").read_text()
         config = KubeConfig(server.url, ca_pem=ca_pem, token=TOKEN)
         async with RestClient(config, rng=random.Random(3)) as client:
-            world = World(server, client, FakeKubelet(client))
+            world = ControlPlaneSetup(server, client, FakeKubelet(client))
             env = RoleEnv(world.clock, random.Random(7))
             controllers = ControllersConfig(
                 config,
@@ -158,7 +158,7 @@ def deployment(name: str, replicas: int, namespace: str = "default", **pod_spec:
     }
 
 
-async def test_deployment_service_scale_and_delete(world: World) -> None:
+async def test_deployment_service_scale_and_delete(world: ControlPlaneSetup) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     ports = [{"port": 80, "targetPort": "http"}]
     service = {"metadata": {"name": "web", "namespace": "default"}}
@@ -201,7 +201,7 @@ async def test_deployment_service_scale_and_delete(world: World) -> None:
     assert names == ["kubernetes"]
 
 
-async def test_foreground_and_orphan_deletion(world: World) -> None:
+async def test_foreground_and_orphan_deletion(world: ControlPlaneSetup) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 2))
     await world.client.create(DEPLOYMENTS, deployment("kept", 1))
     await until(lambda: world.available("web", 2), "2 available")
@@ -222,7 +222,7 @@ async def test_foreground_and_orphan_deletion(world: World) -> None:
     assert [r["metadata"]["uid"] for r in await world.all(REPLICASETS)] == [rs["metadata"]["uid"]]
 
 
-async def test_namespace_lifecycle(world: World) -> None:
+async def test_namespace_lifecycle(world: ControlPlaneSetup) -> None:
     await world.client.create(NAMESPACES, {"metadata": {"name": "shop"}})
 
     async def furnished() -> bool:
@@ -241,7 +241,7 @@ async def test_namespace_lifecycle(world: World) -> None:
     assert not await world.all(PODS, "shop")
 
 
-async def test_silent_node(world: World) -> None:
+async def test_silent_node(world: ControlPlaneSetup) -> None:
     toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 1}
     tolerations = [{**toleration, "key": "node.kubernetes.io/unreachable"}]
     await world.client.create(DEPLOYMENTS, deployment("web", 3, tolerations=tolerations))
@@ -272,7 +272,7 @@ async def test_silent_node(world: World) -> None:
     await until(back, "taints removed")
 
 
-async def test_daemon_set(world: World) -> None:
+async def test_daemon_set(world: ControlPlaneSetup) -> None:
     made = deployment("agent", 0)
     made |= {"kind": "DaemonSet"}
     del made["spec"]["replicas"]
@@ -294,7 +294,7 @@ async def test_daemon_set(world: World) -> None:
     assert sorted(r["revision"] for r in await world.all(CONTROLLERREVISIONS)) == [1, 2]
 
 
-async def test_job(world: World) -> None:
+async def test_job(world: ControlPlaneSetup) -> None:
     container = {"name": "c", "image": "busybox"}
     template = {"spec": {"containers": [container], "restartPolicy": "Never"}}
     made = {"metadata": {"name": "pi", "namespace": "default"}, "spec": {"template": template}}
@@ -320,7 +320,7 @@ async def test_job(world: World) -> None:
     await until(gone, "pods collected")
 
 
-async def test_kubectl_rolls_out_and_back(world: World) -> None:
+async def test_kubectl_rolls_out_and_back(world: ControlPlaneSetup) -> None:
     server = world.server
     if not server.kubectl_path:
         pytest.skip("no kubectl on this machine")
@@ -354,7 +354,7 @@ def definition(resource: Resource) -> Object:
     return {"metadata": meta, "spec": spec}
 
 
-async def test_kinds_defined_later_are_collected_too(world: World) -> None:
+async def test_kinds_defined_later_are_collected_too(world: ControlPlaneSetup) -> None:
     """Owners and dependents of kinds that were not there when the controllers started."""
     client = world.client
 

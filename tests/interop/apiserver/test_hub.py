@@ -23,7 +23,7 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.hub_frames import Call, Feed, frame
 from podwire.emulator.kube.client.resource import CONFIGMAPS, LEASES, PODS
 from podwire.emulator.kube.client.rest import RestClient
-from tests.support.apiserver.api_servers import TOKEN, MemoryStore, World, api_server
+from tests.support.apiserver.api_servers import TOKEN, MemoryStore, RunningApiServer, api_server
 from tests.support.apiserver.hubs import api_hub, node_client
 from tests.support.waiting import until
 
@@ -38,13 +38,13 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class Machine(NamedTuple):
-    world: World
+    world: RunningApiServer
     hub: ApiHubConfig
     direct: RestClient
     node: KubeletClient
 
 
-def access(world: World) -> KubeConfig:
+def access(world: RunningApiServer) -> KubeConfig:
     return KubeConfig(world.url, ca_pem=Path(world.pki.ca).read_text(), token=TOKEN)
 
 

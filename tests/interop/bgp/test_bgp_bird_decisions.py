@@ -160,14 +160,14 @@ def malformed(rng: random.Random, case: int, asn: int) -> bytes:
 
 
 Route = tuple[object, ...]
-Verdict = tuple[int, int] | dict[str, Route]
+UpdateOutcome = tuple[int, int] | dict[str, Route]
 
 
 def capabilities(asn: int) -> Capabilities:
     return Capabilities(families=(1, 2), route_refresh=True, as4=asn, enhanced_refresh=True)
 
 
-def our_verdict(asn: int, case: int, body: bytes) -> Verdict:
+def our_verdict(asn: int, case: int, body: bytes) -> UpdateOutcome:
     config = bgp("x", "10.0.0.9", peer_as=asn, passive=True, ipv4=channel(), ipv6=channel())
     peer = HandPeer(speaker_config("10.0.0.1", [config]))
     peer.establish(capabilities(asn), asn=asn)
@@ -292,7 +292,7 @@ async def test_bird_handles_malformed_updates_the_same_way(asn: int, tmp_path: P
     bird.start()
     talkers: dict[int, Talker] = {}
     tasks: list[asyncio.Task[None]] = []
-    theirs: dict[int, Verdict] = {}
+    theirs: dict[int, UpdateOutcome] = {}
     try:
         for case in bodies:
             talkers[case] = await Talker.come(case, asn)

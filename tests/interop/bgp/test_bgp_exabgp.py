@@ -82,7 +82,7 @@ EXPORT = Filter(
 )
 
 
-class World:
+class ExaBgpPeering:
     """Our speaker and ExaBGP."""
 
     def __init__(self, directory: Path, speaker: Speaker) -> None:
@@ -127,7 +127,9 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def exabgp(directory: Path, *, they_connect: bool) -> AsyncIterator[tuple[World, BirdDaemon]]:
+async def exabgp(
+    directory: Path, *, they_connect: bool
+) -> AsyncIterator[tuple[ExaBgpPeering, BirdDaemon]]:
     assert DAEMON is not None
     script = directory / "ctl.py"
     script.write_text(SCRIPT)
@@ -159,7 +161,7 @@ async def exabgp(directory: Path, *, they_connect: bool) -> AsyncIterator[tuple[
     settings = bgp_peers.exabgp_settings(THEIRS)
     async with alive(daemon):
         with process(DAEMON, ["-m", "exabgp", "exa.conf"], directory / "exabgp.log", **settings):
-            world = World(directory, speaker)
+            world = ExaBgpPeering(directory, speaker)
             await until(lambda: world.peer.session is not None, "a session")
             yield world, daemon
 

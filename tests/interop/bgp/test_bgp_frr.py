@@ -77,7 +77,7 @@ def arguments_of(directory: Path) -> list[str]:
     ]
 
 
-class World:
+class FrrPeering:
     """Our speaker and bgpd."""
 
     def __init__(self, directory: Path, speaker: Speaker, daemon: BirdDaemon) -> None:
@@ -115,7 +115,9 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def frr(directory: Path, *, timers: Timers = QUICK, **changes: Any) -> AsyncIterator[World]:
+async def frr(
+    directory: Path, *, timers: Timers = QUICK, **changes: Any
+) -> AsyncIterator[FrrPeering]:
     assert DAEMON is not None
     (directory / "run").mkdir()
     (directory / "bgpd.conf").write_text(CONFIG)
@@ -134,7 +136,7 @@ async def frr(directory: Path, *, timers: Timers = QUICK, **changes: Any) -> Asy
     daemon = BirdDaemon(speaker, logging.getLogger("bird"), listen=(OURS, PORT))
     async with alive(daemon):
         with process(DAEMON, arguments_of(directory), directory / "frr.log") as pid:
-            world = World(directory, speaker, daemon)
+            world = FrrPeering(directory, speaker, daemon)
             world.pid = pid
             await until(lambda: world.peer.session is not None, "a session")
             yield world

@@ -145,7 +145,7 @@ class Side:
 
 
 @dataclass
-class World:
+class HubAndPeers:
     """The hub and the two peers to which it sends the same routes."""
 
     hub: BirdDaemon
@@ -172,7 +172,7 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def world(dialect: Dialect, directory: Path) -> AsyncIterator[World]:
+async def world(dialect: Dialect, directory: Path) -> AsyncIterator[HubAndPeers]:
     program = PROGRAMS[dialect]
     if program is None or CLIENT is None:
         pytest.skip(bgp_peers.NO_BIRD1 if dialect is Dialect.BIRD1 else bgp_peers.NO_BIRD2)
@@ -189,7 +189,7 @@ async def world(dialect: Dialect, directory: Path) -> AsyncIterator[World]:
             session(directory / "real/bird.ctl") as theirs,
             session(directory / "ours/bird.ctl") as ours,
         ):
-            yield World(hub, (Side(theirs, "real"), Side(ours, "ours")))
+            yield HubAndPeers(hub, (Side(theirs, "real"), Side(ours, "ours")))
     finally:
         real.stop()
 

@@ -19,7 +19,7 @@ from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.netfilter.rules import Table
-from tests.support.networks.calico_policy_world import PODS, World, address_of, in_family
+from tests.support.networks.calico_policy_world import PODS, PolicyNode, address_of, in_family
 
 pytestmark = [
     pytest.mark.root,
@@ -160,7 +160,7 @@ def comparable(text: str) -> str:
 
 @pytest.mark.parametrize("version", [4, 6])
 def test_a_real_kernel_accepts_prints_and_enforces_felix_rules_as_ours_does(version: int) -> None:
-    ours = World(version)
+    ours = PolicyNode(version)
     text = in_family(json.dumps(POLICIES), version)
     if version == 6:
         text = text.replace('"ICMP"', '"ICMPv6"')

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from tests.judge.changes.change import Naming
     from tests.judge.shapes import Object
-    from tests.judge.survey import Place, Survey
+    from tests.judge.survey import Survey, SurveyedNamespace
 
 _WEIGHTS: Final = {"node": 6, "router": 3, "pod": 3}
 _DEFAULTS: Final = {**tables.GLOBAL, **tables.CONF, **tables.IPV6_CONF, **tables.NEIGH}
@@ -33,13 +33,15 @@ _WRONG_MAC: Final = "02:00:00:5e:00:99"
 RESYNC_S: Final = 12
 
 
-def draw_place(rng: Random, survey: Survey) -> Place:
+def draw_place(rng: Random, survey: Survey) -> SurveyedNamespace:
     kinds = [kind for kind in _WEIGHTS if survey.of_kind(kind)]
     (kind,) = rng.choices(kinds, [_WEIGHTS[each] for each in kinds])
     return rng.choice(survey.of_kind(kind))
 
 
-def draw_address(rng: Random, survey: Survey, version: int, other_than: Place | None = None) -> str:
+def draw_address(
+    rng: Random, survey: Survey, version: int, other_than: SurveyedNamespace | None = None
+) -> str:
     """Return the address of a pod, machine or Service."""
     owners = [e for e in survey.of_kind("pod", "node", "client") if e is not other_than]
     services = [
@@ -58,7 +60,9 @@ def draw_prefix(rng: Random, address: str) -> str:
     return address if network.num_addresses == 1 else str(network)
 
 
-def at(place: Place, label: str, lines: list[str], *naming: str, delay_s: float = 0) -> Change:
+def at(
+    place: SurveyedNamespace, label: str, lines: list[str], *naming: str, delay_s: float = 0
+) -> Change:
     """Return a change at one place, which a cause must name too."""
     namings: tuple[Naming, ...] = ((word(place.name), *naming),)
     commands = tuple(map(place.command, lines))
@@ -97,7 +101,9 @@ def sysctl(rng: Random, survey: Survey) -> Change:
     return at(place, f"sysctl {key}", [f"sysctl -w {setting}"], word(*names))
 
 
-def _next_hop(rng: Random, survey: Survey, place: Place, version: int) -> tuple[str, str]:
+def _next_hop(
+    rng: Random, survey: Survey, place: SurveyedNamespace, version: int
+) -> tuple[str, str]:
     """Return the end of a route that leads elsewhere, and the word that identifies it."""
     subnets = [
         ipaddress.ip_network(f"{each['local']}/{each['prefixlen']}", strict=False)
@@ -205,7 +211,7 @@ def neighbor(rng: Random, survey: Survey) -> Change:
 
 
 def _of_device(
-    survey: Survey, place: Place, device: Object, label: str, line: str, *naming: str
+    survey: Survey, place: SurveyedNamespace, device: Object, label: str, line: str, *naming: str
 ) -> Change:
     """Return a change of a device; a cause may name a veth by the pod at its other end."""
     kind = device.get("linkinfo", {}).get("info_kind", "nic")
@@ -221,7 +227,7 @@ def _of_device(
     return Change(**{**vars(change), "namings": change.namings + others})
 
 
-def _draw_device(rng: Random, place: Place) -> Object:
+def _draw_device(rng: Random, place: SurveyedNamespace) -> Object:
     """Return a device; a node's many veths together are as likely as one other device."""
     groups: dict[str, list[Object]] = {}
     for each in place.devices:

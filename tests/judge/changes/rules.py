@@ -15,7 +15,7 @@ from tests.judge.survey import IPTABLES
 if TYPE_CHECKING:
     from random import Random
 
-    from tests.judge.survey import Place, Survey
+    from tests.judge.survey import Survey, SurveyedNamespace
 
 _CHAINS: Final = {
     "raw": ("PREROUTING", "OUTPUT"),
@@ -51,7 +51,7 @@ _BETWEEN_NODES: Final = {
 }
 
 
-def _match(rng: Random, survey: Survey, place: Place, version: int, chain: str) -> str:
+def _match(rng: Random, survey: Survey, place: SurveyedNamespace, version: int, chain: str) -> str:
     port = rng.choice((80, SERVER_PORT, SERVER_PORT, NODE_PORT))
     prefix = draw_prefix(rng, draw_address(rng, survey, version))
     sides = {"PREROUTING": "i", "INPUT": "i", "OUTPUT": "o", "POSTROUTING": "o"}.get(chain, "io")

@@ -12,7 +12,14 @@ from hypothesis import strategies as st
 from podwire.agents.bird.core.config import GracefulRestart
 from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject
 from podwire.agents.bird.core.net import Afi
-from tests.support.bgp.bgp_speakers import FAST, World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import (
+    FAST,
+    SpeakerNetwork,
+    bgp,
+    calico_bgp,
+    channel,
+    speaker_config,
+)
 from tests.support.bgp.prefix_sets import net_in
 from tests.support.effort import examples
 
@@ -30,7 +37,7 @@ class Cluster:
     def __init__(self, *, graceful: bool, reflector: bool) -> None:
         self.graceful = graceful
         self.reflector = reflector
-        self.world = World(latency_s=0.01)
+        self.world = SpeakerNetwork(latency_s=0.01)
         self.routes: dict[str, tuple[int, ...]] = dict.fromkeys(NAMES, (0,))
         self.refused: dict[str, bool] = dict.fromkeys(NAMES, False)
         # Sessions that one side is not configured for, or with other terms than usual.

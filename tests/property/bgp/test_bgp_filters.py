@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.bird.core.filters.evaluation import (
     FilterContext,
-    Verdict,
+    FilterVerdict,
     evaluate,
     finish,
     specialise,
@@ -166,5 +166,5 @@ def test_specialised_filters_mean_what_plain_ones_mean(
 def test_a_filter_that_never_asks_about_the_network_runs_once() -> None:
     filter_ = Filter((If(SourceIn((Source.BGP,)), (Set(Attr.MED, 3),)), Accept()))
     outcome = specialise(filter_, Attrs(), FilterContext(Source.BGP))
-    assert isinstance(outcome, Verdict)
+    assert isinstance(outcome, FilterVerdict)
     assert outcome.attrs.med == 3

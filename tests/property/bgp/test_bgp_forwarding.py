@@ -12,7 +12,13 @@ from hypothesis import strategies as st
 
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.net import Afi, Net, format_address
-from tests.support.bgp.bgp_speakers import World, bgp, calico_channel, channel, speaker_config
+from tests.support.bgp.bgp_speakers import (
+    SpeakerNetwork,
+    bgp,
+    calico_channel,
+    channel,
+    speaker_config,
+)
 from tests.support.effort import examples
 
 if TYPE_CHECKING:
@@ -43,7 +49,7 @@ class Internet:
     add_path: bool
     borders: set[tuple[str, str]]
     origins: dict[str, set[str]]
-    world: World = field(default_factory=lambda: World(latency_s=0.01))
+    world: SpeakerNetwork = field(default_factory=lambda: SpeakerNetwork(latency_s=0.01))
 
     def reflector(self, asn: int) -> str:
         """The first speaker of an AS."""

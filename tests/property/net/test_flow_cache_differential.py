@@ -53,7 +53,7 @@ class Sink:
     icmp_error = icmp_echo_reply
 
 
-class World:
+class VxlanNode:
     """Node 0 of three, with one pod; node 1 sends, node 2 is where forwarded packets go."""
 
     def __init__(self, version: int, outer: int, *, cached: bool) -> None:
@@ -214,7 +214,7 @@ def stories(draw) -> tuple[int, int, list]:
 @pytest.mark.slow
 def test_the_cache_is_indistinguishable_from_the_slow_path(drawn) -> None:
     version, outer, story = drawn
-    worlds = (World(version, outer, cached=True), World(version, outer, cached=False))
+    worlds = (VxlanNode(version, outer, cached=True), VxlanNode(version, outer, cached=False))
     for kind, argument in story:
         seen = []
         for world in worlds:

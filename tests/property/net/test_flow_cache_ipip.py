@@ -44,7 +44,7 @@ class Sink:
         return None
 
 
-class World:
+class IpipNode:
     """Node 0 of three with one pod; node 1 sends in IP in IP, node 2 is beyond."""
 
     def __init__(self, *, cached: bool) -> None:
@@ -156,7 +156,7 @@ steps = st.lists(
 @settings(max_examples=examples(80), deadline=None)
 @given(steps)
 def test_ip_in_ip_has_the_same_effects_with_and_without_the_flow_cache(story) -> None:
-    worlds = (World(cached=True), World(cached=False))
+    worlds = (IpipNode(cached=True), IpipNode(cached=False))
     for kind, argument, sender in story:
         seen = []
         for world in worlds:
@@ -178,7 +178,7 @@ def test_ip_in_ip_has_the_same_effects_with_and_without_the_flow_cache(story) ->
 
 
 def test_both_directions_of_a_tunnelled_flow_use_the_cache() -> None:
-    world = World(cached=True)
+    world = IpipNode(cached=True)
     src, dst = parse_ip(THERE), parse_ip(HERE)
     asked = ipv4.build(src, dst, 17, udp.Udp(5000, 53, b"question").emit(src, dst))
     answer = ipv4.build(dst, src, 17, udp.Udp(53, 5000, b"answer").emit(dst, src))

@@ -27,7 +27,7 @@ HERE, THERE = parse_ip("192.168.0.1"), parse_ip("192.168.0.2")
 MSS = 1000
 
 
-class World:
+class RoutedTunnel:
     """A tunnel from ``a`` to ``b``; the link from the router to ``b`` has this ``mtu``."""
 
     def __init__(self, tunnel: str, mtu: int, *, cached: bool) -> None:
@@ -109,7 +109,7 @@ steps = st.lists(
 @example("ipip", 1500, [*[(False, 5000, 0, False)] * 3, (True, 5000, 3 * MSS, False)])
 @given(st.sampled_from(["vxlan", "ipip"]), st.sampled_from([1500, 900]), steps)
 def test_the_same_bytes_arrive(tunnel: str, mtu: int, sent: list) -> None:
-    fast, slow = (World(tunnel, mtu, cached=cached) for cached in (True, False))
+    fast, slow = (RoutedTunnel(tunnel, mtu, cached=cached) for cached in (True, False))
     # A traced kernel receives segments.  As in Linux, an unsegmented packet with DF that is too big
     # is dropped with its short last segment, so these can be compared only as segments.
     is_too_big = tunnel == "ipip" and mtu < MSS
@@ -123,7 +123,7 @@ def test_the_same_bytes_arrive(tunnel: str, mtu: int, sent: list) -> None:
 @pytest.mark.parametrize("is_segmented", [False, True])
 @pytest.mark.parametrize("tunnel", ["vxlan", "ipip"])
 def test_all_machines_use_their_cache(tunnel: str, is_segmented: bool) -> None:
-    world = World(tunnel, 1500, cached=True)
+    world = RoutedTunnel(tunnel, 1500, cached=True)
     for number in range(10):
         world.send(*packet(number, True, 5000, 3 * MSS), is_segmented=is_segmented)
     assert len(world.delivered) == 30
@@ -131,7 +131,7 @@ def test_all_machines_use_their_cache(tunnel: str, is_segmented: bool) -> None:
 
 
 def test_a_router_fragments_the_segments_of_vxlan() -> None:
-    world = World("vxlan", 900, cached=True)
+    world = RoutedTunnel("vxlan", 900, cached=True)
     data, size = packet(0, True, 5000, 3 * MSS)
     world.send(data, size, is_segmented=False)
     assert world.delivered == gso.segments(data, size)

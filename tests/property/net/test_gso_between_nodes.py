@@ -31,7 +31,7 @@ FILTER = "*filter\n-A FORWARD -m conntrack --ctstate ESTABLISHED -j {}\nCOMMIT\n
 DATA = random.Random(1).randbytes(200_000)
 
 
-class World:
+class PodConnection:
     """A connection between pods of two nodes."""
 
     def __init__(self, way: str, *, whole: bool, service: bool = False) -> None:
@@ -66,7 +66,7 @@ STEPS = st.one_of(
 )
 
 
-def play(world: World, steps: list[tuple[str, int]]) -> list[object]:
+def play(world: PodConnection, steps: list[tuple[str, int]]) -> list[object]:
     """What has arrived after each step, and whether rules and routes have counted something."""
     net, seen = world.net, []
     got = [b"", b""]
@@ -92,14 +92,14 @@ def play(world: World, steps: list[tuple[str, int]]) -> list[object]:
 @settings(max_examples=examples(40), deadline=None)
 @given(st.sampled_from(WAYS), st.booleans(), st.lists(STEPS, max_size=5))
 def test_the_same_arrives_while_rules_and_routes_change(way: str, service: bool, steps) -> None:
-    whole, cut = (World(way, whole=whole, service=service) for whole in (True, False))
+    whole, cut = (PodConnection(way, whole=whole, service=service) for whole in (True, False))
     assert play(whole, steps) == play(cut, steps)
     assert cut.net.wholes == 0
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_they_are_cached_and_each_byte_is_counted(way: str) -> None:
-    world = World(way, whole=True)
+    world = PodConnection(way, whole=True)
     net, pod = world.net, world.pods[1]
     transfer(net, *world.ends, DATA)
     before, misses = pod.link("eth0"), net.kernels[1].flows.misses
@@ -114,7 +114,7 @@ def test_they_are_cached_and_each_byte_is_counted(way: str) -> None:
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(("node", "device"), [(0, "eth0"), (1, "eth0"), (1, "veth2")])
 def test_captures_keep_the_mtu_and_the_checksums(way: str, node: int, device: str) -> None:
-    world = World(way, whole=True)
+    world = PodConnection(way, whole=True)
     frames = world.captured(node, device)
     assert transfer(world.net, *world.ends, DATA) == DATA
     assert world.net.wholes > 0
@@ -130,7 +130,7 @@ def test_captures_keep_the_mtu_and_the_checksums(way: str, node: int, device: st
 
 @pytest.mark.parametrize("way", WAYS)
 def test_gso_is_not_used_while_a_fault_corrupts_packets(way: str) -> None:
-    world = World(way, whole=True)
+    world = PodConnection(way, whole=True)
     net = world.net
     fault = Impairment(corrupt=10)
     net.kernels[0].root.device("eth0").impairments = LinkImpairments(
@@ -150,7 +150,7 @@ def test_gso_is_not_used_while_a_fault_corrupts_packets(way: str) -> None:
 
 @pytest.mark.parametrize("way", ["vxlan", "vxlan 6 6"])
 def test_a_smaller_mtu_behind_the_receiver_is_found(way: str) -> None:
-    world = World(way, whole=True)
+    world = PodConnection(way, whole=True)
     transfer(world.net, *world.ends, DATA)
     world.net.kernels[1].root.link_set("cni0", mtu=1300)
     assert transfer(world.net, *world.ends, DATA) == DATA
@@ -165,7 +165,7 @@ def test_a_smaller_mtu_behind_the_receiver_is_found(way: str) -> None:
     st.sampled_from([0, 1, 48, 1410, 65535]),
 )
 def test_a_damaged_one_raises_nothing(way: str, changes, length: int, gso_size: int) -> None:
-    world = World(way, whole=True)
+    world = PodConnection(way, whole=True)
     world.ends[0].send(DATA[:5000])
     world.net.kernels[0].handle_timer()
     item = world.net.kernels[0].root.device("eth0").take_egress()[0]

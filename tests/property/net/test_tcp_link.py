@@ -50,7 +50,7 @@ class Link:
 
 
 @dataclass
-class World:
+class ConnectionPair:
     """A client and a server connection, what each has written to it, what each has read."""
 
     link: Link
@@ -173,7 +173,7 @@ class World:
 def test_every_byte_arrives_in_order_and_both_sides_close(
     seed, loss, duplicate, reorder, sizes, sack, nodelay, mss
 ) -> None:
-    world = World(Link(loss, duplicate, reorder), seed, mss, sack)
+    world = ConnectionPair(Link(loss, duplicate, reorder), seed, mss, sack)
     data_a, data_b = random.Random(seed).randbytes(sizes[0]), random.Random(1).randbytes(sizes[1])
     if not world.shake_hands():
         world.a.send(b"x")
@@ -200,7 +200,7 @@ def test_every_byte_arrives_in_order_and_both_sides_close(
 
 def test_a_server_that_gives_up_a_handshake_resets_the_clients_first_write() -> None:
     link = Link(loss=0.25, reorder=0.2, delay=0.005, cut=True)
-    world = World(link, seed=884152, mss=100, sack=False)
+    world = ConnectionPair(link, seed=884152, mss=100, sack=False)
     assert not world.shake_hands()
     assert world.b.error == errno.ETIMEDOUT
     # The client is never notified, however long it waits: it has no timer.
@@ -214,7 +214,7 @@ def test_a_server_that_gives_up_a_handshake_resets_the_clients_first_write() -> 
 @settings(max_examples=examples(30), deadline=None)
 @given(seed=st.integers(0, 2**32), loss=st.sampled_from([0.0, 0.2]), cut=st.booleans())
 def test_a_reader_that_pauses_stops_the_writer_and_loses_nothing(seed, loss, cut) -> None:
-    world = World(Link(loss, cut=cut), seed)
+    world = ConnectionPair(Link(loss, cut=cut), seed)
     data = random.Random(seed).randbytes(1_500_000)
     assume(world.shake_hands())
     world.reading["b"] = False
@@ -244,7 +244,7 @@ def test_a_reader_that_pauses_stops_the_writer_and_loses_nothing(seed, loss, cut
     ),
 )
 def test_no_forged_segment_ever_raises_or_breaks_the_machine(seed, state, forged) -> None:
-    world = World(Link(), seed)
+    world = ConnectionPair(Link(), seed)
     if state != "SYN_SENT":
         world.until(world.connected)
         world.a.send(b"x" * 3000)

@@ -23,7 +23,7 @@ from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.errors import UsageError
 from tests.support.effort import examples
-from tests.support.networks.calico_policy_world import World
+from tests.support.networks.calico_policy_world import PolicyNode
 from tests.support.networks.confd_state import read_state as read_bgp
 
 ODD = st.sampled_from(
@@ -200,8 +200,8 @@ def broken(resources: list[dict[str, Any]]) -> st.SearchStrategy[dict[str, KVPai
 
 
 @functools.cache
-def world() -> World:
-    return World()
+def world() -> PolicyNode:
+    return PolicyNode()
 
 
 @settings(max_examples=examples(150), deadline=None)

@@ -37,7 +37,7 @@ from tests.support.networks.calico_policy_world import (
     PODS,
     PORTS,
     Object,
-    World,
+    PolicyNode,
     address_of,
     labels_of,
 )
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 Packet = tuple[str, str, str, int]
-world = functools.cache(World)
+world = functools.cache(PolicyNode)
 ENDS = [(src, dst) for src in PODS for dst in (*PODS, "host") if src != dst]
 WORDS = {"ingress": "from", "egress": "to"}
 

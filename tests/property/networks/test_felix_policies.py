@@ -23,7 +23,7 @@ from tests.support.networks.calico_policy_world import (
     PODS,
     PORTS,
     Object,
-    World,
+    PolicyNode,
     address_of,
     labels_of,
 )
@@ -31,12 +31,12 @@ from tests.support.networks.calico_policy_world import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-WORLD: list[World] = []
+WORLD: list[PolicyNode] = []
 
 
-def world() -> World:
+def world() -> PolicyNode:
     if not WORLD:
-        WORLD.append(World())
+        WORLD.append(PolicyNode())
     return WORLD[0]
 
 

@@ -17,7 +17,7 @@ from tests.support.apiserver.api_servers import TOKEN, free_port
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 Obj = dict[str, Any]
 GROUP = "/apis/admissionregistration.k8s.io/v1"
@@ -48,7 +48,7 @@ class Client:
 
 
 @contextlib.asynccontextmanager
-async def client_of(server: World) -> AsyncIterator[Client]:
+async def client_of(server: RunningApiServer) -> AsyncIterator[Client]:
     async with aiohttp.ClientSession(
         server.url,
         connector=aiohttp.TCPConnector(ssl=False),
@@ -73,7 +73,7 @@ class Hooks:
         return web.json_response({**review, "request": None, "response": response})
 
     @contextlib.asynccontextmanager
-    async def served(self, server: World) -> AsyncIterator[Hooks]:
+    async def served(self, server: RunningApiServer) -> AsyncIterator[Hooks]:
         app = web.Application()
         app.router.add_post("/{path:.*}", self._answer)
         runner = web.AppRunner(app, shutdown_timeout=0.1)
@@ -86,7 +86,7 @@ class Hooks:
         finally:
             await runner.cleanup()
 
-    def hook(self, server: World, path: str, resource: str, **fields: Any) -> Obj:
+    def hook(self, server: RunningApiServer, path: str, resource: str, **fields: Any) -> Obj:
         """An entry of a configuration; the server's own CA has signed the certificate."""
         rule = {
             "operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": [resource],

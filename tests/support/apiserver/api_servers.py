@@ -243,7 +243,7 @@ class Result(NamedTuple):
     err: str
 
 
-class World:
+class RunningApiServer:
     """A running API server."""
 
     def __init__(self, folder: Path, pki: Pki, store: Store, port: int) -> None:
@@ -391,7 +391,7 @@ async def api_server(
     inside: InsideAccess | None = None,
     ip_family: str = "ipv4",
     **settings: Any,
-) -> AsyncIterator[World]:
+) -> AsyncIterator[RunningApiServer]:
     """Run an API server during the block; ``settings`` are further fields of its config."""
     pki = make_pki(folder)
     store = store or MemoryStore()
@@ -421,7 +421,7 @@ async def api_server(
             await asyncio.wait((task, waiting), return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             await task
-        yield World(folder, pki, store, port)
+        yield RunningApiServer(folder, pki, store, port)
     finally:
         waiting.cancel()
         task.cancel()

@@ -97,7 +97,7 @@ class _End:
 
 
 @dataclass
-class World:
+class SpeakerNetwork:
     """Speakers by router id; each is its own address.  Events happen in order of time."""
 
     latency_s: float = 0.001

@@ -178,7 +178,7 @@ def _merge(target: Any, patch: Any) -> Any:
     return merged
 
 
-class World:
+class KubeletHarness:
     def __init__(self, api: FakeApi, kubelet: Kubelet, kernel: Kernel, root: Path) -> None:
         self.api = api
         self.kubelet = kubelet
@@ -244,7 +244,7 @@ class World:
 @contextlib.asynccontextmanager
 async def node(
     root: Path, *, era: str = "modern", ready: bool = True, api: FakeApi | None = None
-) -> AsyncIterator[World]:
+) -> AsyncIterator[KubeletHarness]:
     api = api or FakeApi()
     server = await api.start()
     (root / "run/flannel").mkdir(parents=True, exist_ok=True)
@@ -272,7 +272,7 @@ async def node(
             config, role, kernel, plugin, StackNetwork(kernel.root), client, default_registry()
         )
         task = asyncio.create_task(kubelet.run(), name="kubelet")
-        world = World(api, kubelet, kernel, root)
+        world = KubeletHarness(api, kubelet, kernel, root)
         try:
             await api.until(lambda: "/api/v1/nodes/node-0" in api.objects or task.done())
             yield world

@@ -8,7 +8,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_label
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource
 
 if TYPE_CHECKING:
-    from tests.support.networks.calico_policy_world import Object, World
+    from tests.support.networks.calico_policy_world import Object, PolicyNode
 
 
 def pod(name: str, address: str, app: str, node: str = "far", port: int = 80) -> Object:
@@ -36,5 +36,5 @@ POLICIES = (
 )
 
 
-def sets_of(world: World) -> dict[str, set[str]]:
+def sets_of(world: PolicyNode) -> dict[str, set[str]]:
     return {each.name: set(each.members) for each in world.root.netfilter.sets.snapshot()}

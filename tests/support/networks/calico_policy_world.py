@@ -68,7 +68,7 @@ class Sink:
         """Nothing has arrived."""
 
 
-class World:
+class PolicyNode:
     """One node with three pods in two namespaces; made once, its policies change."""
 
     def __init__(self, version: int = 4) -> None:

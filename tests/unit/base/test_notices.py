@@ -142,7 +142,7 @@ def test_only_lasting_changes_of_routes_are_logged(
 
 def test_both_sides_log_why_a_bgp_session_went_down() -> None:
     a, b = "10.0.0.1", "10.0.0.2"
-    world = bgp_speakers.World()
+    world = bgp_speakers.SpeakerNetwork()
     world.add(speaker_config(a, [bgp("to_b", b)]))
     world.add(speaker_config(b, [bgp("to_a", a)]))
     assert world.run(30, lambda: world.is_up(a, b))

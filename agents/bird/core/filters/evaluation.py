@@ -1,8 +1,8 @@
 """Evaluates filters once per set of attributes, as far as the prefix is irrelevant.
 
-``specialise`` runs a filter with everything known except the network.  It returns a ``Verdict`` if
-no condition depends on the network, and otherwise a ``Branch`` whose sides are evaluated lazily.  A
-thousand prefixes with the same attributes therefore cost one run.
+``specialise`` runs a filter with everything known except the network.  It returns a
+``FilterVerdict`` if no condition depends on the network, and otherwise a ``Branch`` whose sides are
+evaluated lazily.  A thousand prefixes with the same attributes therefore cost one run.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-# Bits of ``Verdict.fresh``: the filter itself set these (BIRD's EAF_FRESH).
+# Bits of ``FilterVerdict.fresh``: the filter itself set these (BIRD's EAF_FRESH).
 FRESH_NEXT_HOP: Final = 1
 FRESH_MED: Final = 2
 
@@ -90,7 +90,7 @@ class FilterContext(NamedTuple):
     ifname: str = ""
 
 
-class Verdict(NamedTuple):
+class FilterVerdict(NamedTuple):
     """A filter's result for a route, and the attributes it made."""
 
     accept: bool
@@ -122,10 +122,10 @@ class Branch:
         self._attrs = attrs
         self._context = context
         self._fresh = fresh
-        self._yes: Verdict | Branch | None = None
-        self._no: Verdict | Branch | None = None
+        self._yes: FilterVerdict | Branch | None = None
+        self._no: FilterVerdict | Branch | None = None
 
-    def step(self, net: Net) -> Verdict | Branch:
+    def step(self, net: Net) -> FilterVerdict | Branch:
         """Go on for one network."""
         if _of_net(self._condition, net):
             if self._yes is None:
@@ -136,14 +136,14 @@ class Branch:
         return self._no
 
 
-def specialise(filter_: Filter, attrs: Attrs, context: FilterContext) -> Verdict | Branch:
+def specialise(filter_: Filter, attrs: Attrs, context: FilterContext) -> FilterVerdict | Branch:
     """Run a filter as far as it goes without the network."""
     return _run((filter_.body, 0, None, True), attrs, context, 0)
 
 
-def finish(outcome: Verdict | Branch, afi: Afi, key: bytes) -> Verdict:
+def finish(outcome: FilterVerdict | Branch, afi: Afi, key: bytes) -> FilterVerdict:
     """The verdict for one network, given as a table key."""
-    if isinstance(outcome, Verdict):
+    if isinstance(outcome, FilterVerdict):
         return outcome
     net = Net.from_key(afi, key)
     while isinstance(outcome, Branch):
@@ -151,12 +151,14 @@ def finish(outcome: Verdict | Branch, afi: Afi, key: bytes) -> Verdict:
     return outcome
 
 
-def evaluate(filter_: Filter, net: Net, attrs: Attrs, context: FilterContext) -> Verdict:
+def evaluate(filter_: Filter, net: Net, attrs: Attrs, context: FilterContext) -> FilterVerdict:
     """The verdict for one route."""
     return finish(specialise(filter_, attrs, context), net.afi, net.key)
 
 
-def _run(rest: _Rest | None, attrs: Attrs, context: FilterContext, fresh: int) -> Verdict | Branch:
+def _run(
+    rest: _Rest | None, attrs: Attrs, context: FilterContext, fresh: int
+) -> FilterVerdict | Branch:
     while rest is not None:
         statements, index, after, _ = rest
         if index == len(statements):
@@ -166,9 +168,9 @@ def _run(rest: _Rest | None, attrs: Attrs, context: FilterContext, fresh: int) -
         rest = (statements, index + 1, after, rest[3])
         match statement:
             case Accept():
-                return Verdict(True, attrs, fresh)
+                return FilterVerdict(True, attrs, fresh)
             case Reject():
-                return Verdict(False, attrs, fresh)
+                return FilterVerdict(False, attrs, fresh)
             case Return():
                 rest = _leave(rest)
             case If():
@@ -187,7 +189,7 @@ def _run(rest: _Rest | None, attrs: Attrs, context: FilterContext, fresh: int) -
                         fresh |= FRESH_NEXT_HOP
                     elif statement.attr is Attr.MED:
                         fresh |= FRESH_MED
-    return Verdict(False, attrs, fresh)
+    return FilterVerdict(False, attrs, fresh)
 
 
 def _leave(rest: _Rest) -> _Rest | None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import LimitAction
-from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import FilterVerdict, finish, specialise
 from podwire.agents.bird.core.messages.attribute_encoder import encode
 from podwire.agents.bird.core.messages.update import announcements, withdrawals
 from podwire.agents.bird.core.path import filter_context
@@ -316,10 +316,10 @@ class BgpExporter:
             self._deliver(keys, path, attrs, head, forced, fresh)
             return
         outcome = specialise(self.config.export_filter, path.attrs, filter_context(path))
-        if isinstance(outcome, Verdict):
+        if isinstance(outcome, FilterVerdict):
             self._deliver(keys, path, self._exported(outcome, path), head, forced, fresh)
             return
-        groups: dict[int, tuple[Verdict, list[bytes]]] = {}
+        groups: dict[int, tuple[FilterVerdict, list[bytes]]] = {}
         for key in keys:
             verdict = finish(outcome, self._table.afi, key)
             group = groups.get(id(verdict))
@@ -330,7 +330,7 @@ class BgpExporter:
         for verdict, some in groups.values():
             self._deliver(some, path, self._exported(verdict, path), head, forced, fresh)
 
-    def _exported(self, verdict: Verdict, path: Path) -> Attrs | None:
+    def _exported(self, verdict: FilterVerdict, path: Path) -> Attrs | None:
         return (
             exported_attributes(verdict, path, self.context, self.config)
             if verdict.accept

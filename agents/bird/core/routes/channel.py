@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import Limit, LimitAction
-from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import FilterVerdict, finish, specialise
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL, Filter, Source
 from podwire.agents.bird.core.messages.attributes import LLGR_STALE, NO_LLGR, has_community
 from podwire.agents.bird.core.path import filter_context
@@ -139,9 +139,9 @@ class Channel:
         if self.import_filter.body == ACCEPT_ALL.body:
             return self._add_to_table(keys, path)
         outcome = specialise(self.import_filter, path.attrs, filter_context(path))
-        if isinstance(outcome, Verdict):
+        if isinstance(outcome, FilterVerdict):
             return self._apply_verdict(keys, path, outcome)
-        groups: dict[int, tuple[Verdict, list[bytes]]] = {}
+        groups: dict[int, tuple[FilterVerdict, list[bytes]]] = {}
         for key in keys:
             verdict = finish(outcome, self.afi, key)
             group = groups.get(id(verdict))
@@ -151,7 +151,7 @@ class Channel:
                 group[1].append(key)
         return sum(self._apply_verdict(some, path, verdict) for verdict, some in groups.values())
 
-    def _apply_verdict(self, keys: Sequence[bytes], path: Path, verdict: Verdict) -> int:
+    def _apply_verdict(self, keys: Sequence[bytes], path: Path, verdict: FilterVerdict) -> int:
         if not verdict.accept:
             self.stats.imp_updates_filtered += len(keys)
             if self.trace is not None:

@@ -25,7 +25,7 @@ from podwire.agents.bird.core.net import is_link_local
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import ChannelConfig
-    from podwire.agents.bird.core.filters.evaluation import Verdict
+    from podwire.agents.bird.core.filters.evaluation import FilterVerdict
     from podwire.agents.bird.core.path import Path, RouteSource
 
 
@@ -76,7 +76,7 @@ def may_export(path: Path, peer: RouteSource, context: ExportContext) -> bool:
 
 
 def exported_attributes(
-    verdict: Verdict, path: Path, context: ExportContext, config: ChannelConfig
+    verdict: FilterVerdict, path: Path, context: ExportContext, config: ChannelConfig
 ) -> Attrs:
     """The attributes with which a route is announced (bgp_update_attrs)."""
     attrs = verdict.attrs
@@ -129,7 +129,9 @@ def _transitive(extended: bytes) -> bytes:
     return b"".join(part for part in parts if not part[0] & 0x40)
 
 
-def _next_hop(verdict: Verdict, path: Path, context: ExportContext, config: ChannelConfig) -> bytes:
+def _next_hop(
+    verdict: FilterVerdict, path: Path, context: ExportContext, config: ChannelConfig
+) -> bytes:
     """NEXT_HOP by RFC 4271 §5.1.3 with BIRD's choices (bgp_use_next_hop, bgp_use_gateway)."""
     have = verdict.attrs.next_hop
     if len(have) > 4 and not (path.nexthops and path.nexthops[0].dev == context.single_hop_dev):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import FilterVerdict, finish, specialise
 from podwire.agents.bird.core.path import filter_context
 from podwire.agents.bird.core.routes.export import exported_attributes
 
@@ -37,7 +37,7 @@ class FilterResult:
         self._filter = filter_
         self._path = path
         self.nexthops: tuple[NextHop, ...] = path.nexthops
-        self.verdict: Verdict = finish(
+        self.verdict: FilterVerdict = finish(
             specialise(filter_, path.attrs, filter_context(path)), afi, key
         )
         self._attributes: dict[tuple[ExportContext, NextHopRule], Attrs] = {}

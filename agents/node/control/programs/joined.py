@@ -43,7 +43,7 @@ HOSTS: Final = "/etc/hosts"
 CREDENTIALS: Final = struct.Struct("iII")
 
 
-class Place(NamedTuple):
+class ProgramEnvironment(NamedTuple):
     """Where a program runs, and the files of the host that are others there."""
 
     ns: NetNs
@@ -124,7 +124,7 @@ class JoinedPrograms:
         with socket.socket(fileno=number) as connection:
             socket.send_fds(connection, [frame(answer)], descriptors)
 
-    async def _find(self, pod: str) -> Place | None:
+    async def _find(self, pod: str) -> ProgramEnvironment | None:
         if not pod:
             return self._node()
         kubelet = self._kubelet()
@@ -146,9 +146,9 @@ class JoinedPrograms:
             HOSTS: hosts_file(worker.pod, sandbox, config),
             RESOLV_CONF: resolv_conf(worker.pod, config, config.read_resolv_conf()).text,
         }
-        return Place(sandbox.ns, sandbox.hostname, files)
+        return ProgramEnvironment(sandbox.ns, sandbox.hostname, files)
 
-    def _node(self) -> Place:
+    def _node(self) -> ProgramEnvironment:
         name, ip = self._config.name, format_ip(self._config.ip)
         files = {HOSTS: f"127.0.0.1\tlocalhost\n{ip}\t{name}\n".encode(), RESOLV_CONF: b""}
         for path in files:
@@ -159,7 +159,7 @@ class JoinedPrograms:
         machine = self._config.machine
         is_empty_router = machine.kind == "router" and not machine.speaks_bgp
         links = tuple(nic.name for nic in machine.interfaces) if is_empty_router else ()
-        return Place(self._kernel.root, name, files, links)
+        return ProgramEnvironment(self._kernel.root, name, files, links)
 
 
 @contextlib.contextmanager

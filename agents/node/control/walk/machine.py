@@ -59,7 +59,7 @@ class _Path:
 
 
 class ImaginedMachine:
-    """The ``World`` of one walk, for the node's kernel and for that of its gateway stack."""
+    """The ``Surroundings`` of one walk, for the node's kernel and for that of its gateway stack."""
 
     def __init__(
         self, kernel: Kernel, uplink: Uplink, switch: UserspaceSwitch | None, *, records: bool
@@ -159,17 +159,17 @@ class ImaginedMachine:
     # -- World -----------------------------------------------------------------------------------
 
     def sockets_of(self, ns: NetNs) -> ImaginedSockets:
-        """See ``World``."""
+        """See ``Surroundings``."""
         daemon = self._to_switch if ns is self._kernel.root and self._switch else None
         return ImaginedSockets(ns, lambda: self._path.ends, daemon)
 
     def choose(self, key: str, weights: Sequence[float]) -> int:
-        """See ``World``."""
+        """See ``Surroundings``."""
         self._path.decisions[key] = weights
         return self._path.options.get(key, 0)
 
     def dropped(self, ns: NetNs, drop: Drop, carrier: Packet | Skb | None) -> None:
-        """See ``World``."""
+        """See ``Surroundings``."""
         path = self._path
         path.mtu = path.mtu or drop.mtu
         # A bridge floods frames for unknown addresses.
@@ -181,7 +181,7 @@ class ImaginedMachine:
             path.is_unknown |= ipaddress.ip_address(format_ip(carrier.dst)).is_global
 
     def transmitted(self, nic: Underlay, item: Egress) -> None:
-        """See ``World``."""
+        """See ``Surroundings``."""
         local = self._uplink if nic is self._gateway.device else None
         if nic is self._uplink:
             forwarded, is_local = self._gateway.segment.forward(item)
@@ -193,7 +193,7 @@ class ImaginedMachine:
             self._path.frames.append(frame)
 
     def captured(self, tap: Tap, frame: bytes) -> None:
-        """See ``World``."""
+        """See ``Surroundings``."""
         if self._switch is None or tap.name != self._switch.device:
             self._path.is_unknown = True
         else:

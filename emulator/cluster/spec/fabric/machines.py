@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.zones import Zones
 
 
-class Site(NamedTuple):
+class FabricContext(NamedTuple):
     """The other fields of the file; ``management`` is its ``nodeNetwork``."""
 
     management: NodeSegment
@@ -34,7 +34,7 @@ class Site(NamedTuple):
 
 
 def routed_machines(
-    layout: Layout, site: Site, asked: object, changed: Sequence[Mapping[str, Any]]
+    layout: Layout, site: FabricContext, asked: object, changed: Sequence[Mapping[str, Any]]
 ) -> Wired:
     """Connect the ``asked`` nodes of the file, or the ``changed`` ones that have replaced them."""
     wired = _wired(layout, site, node_entries(asked), has_counts=True)
@@ -45,7 +45,7 @@ def routed_machines(
 
 
 def add_node(
-    layout: Layout, site: Site, nodes: Sequence[NodeSpec], entry: Mapping[str, Any]
+    layout: Layout, site: FabricContext, nodes: Sequence[NodeSpec], entry: Mapping[str, Any]
 ) -> NodeSpec:
     """Return one more node, by default in the rack with the fewest; raises UsageError."""
     if not layout.racks:
@@ -62,7 +62,7 @@ def add_node(
 
 def _wired(
     layout: Layout,
-    site: Site,
+    site: FabricContext,
     entries: Sequence[Any],
     *,
     has_counts: bool,

@@ -32,7 +32,7 @@ REPORT_INTERVAL_S: Final = 60.0
 MAX_REPORTED: Final = 256
 
 
-class Verdict(NamedTuple):
+class PeerAdmission(NamedTuple):
     """``uid`` is the user at the other end; None if Linux does not know one any more."""
 
     admitted: bool
@@ -58,7 +58,7 @@ def authorize_connection(
     server: Endpoint,
     owner: int,
     reports_closed: bool,
-) -> Verdict:
+) -> PeerAdmission:
     """Decide on a connection from what Linux reports about the client's socket.
 
     Without a connected socket of these addresses, Linux finds one that listens at the client's.
@@ -68,19 +68,19 @@ def authorize_connection(
     ):
         record = None
     uid = owner_of(record, reports_closed=reports_closed)
-    return Verdict(uid in (ROOT, owner), uid)
+    return PeerAdmission(uid in (ROOT, owner), uid)
 
 
-def authorize_server(record: SocketRecord | None, owner: int) -> Verdict:
+def authorize_server(record: SocketRecord | None, owner: int) -> PeerAdmission:
     """Decide on a server from what Linux reports about its listening socket."""
     if record is None or record.state != LISTEN:
-        return Verdict(False)
-    return Verdict(record.uid in (ROOT, owner), record.uid)
+        return PeerAdmission(False)
+    return PeerAdmission(record.uid in (ROOT, owner), record.uid)
 
 
 def authorize_sender(
     record: SocketRecord | None, port: int, owner: int, *, is_node: bool, reports_closed: bool
-) -> Verdict:
+) -> PeerAdmission:
     """Decide on datagrams from ``port`` of an address where Linux finds the socket ``record``.
 
     A socket can send with any address of its host, but only with its own port.  So a user who has
@@ -88,15 +88,15 @@ def authorize_sender(
     never send to each other's from their well-known ports: ``is_node`` rejects these.
     """
     if port < FIRST_OPEN_PORT:
-        return Verdict(True, ROOT)
+        return PeerAdmission(True, ROOT)
     uid = owner_of(record, reports_closed=reports_closed)
     if uid not in (ROOT, owner):
-        return Verdict(False, uid)
+        return PeerAdmission(False, uid)
     if is_node and port < FIRST_SENDING_PORT:
-        return Verdict(
+        return PeerAdmission(
             False, uid, f"nodes do not send from port {port}, which other users can also bind"
         )
-    return Verdict(True, uid)
+    return PeerAdmission(True, uid)
 
 
 class Sources:

@@ -60,7 +60,7 @@ class Limit(NamedTuple):
         return f"{self.level}:{'latest' if self.minor == _LATEST else f'v1.{self.minor}'}"
 
 
-class Finding(NamedTuple):
+class Violation(NamedTuple):
     """What a pod does that is forbidden."""
 
     reason: str
@@ -111,18 +111,18 @@ def _values(
     return pod, names, values
 
 
-def _host_namespaces(spec: Object, _: Object, __: int) -> Finding | None:
+def _host_namespaces(spec: Object, _: Object, __: int) -> Violation | None:
     found = [f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key)]
-    return Finding("host namespaces", ", ".join(found)) if found else None
+    return Violation("host namespaces", ", ".join(found)) if found else None
 
 
-def _privileged(spec: Object, _: Object, __: int) -> Finding | None:
+def _privileged(spec: Object, _: Object, __: int) -> Violation | None:
     names = [name for name, context in _security(spec) if context.get("privileged")]
     text = f"{_setters(False, names)} must not set securityContext.privileged=true"
-    return Finding("privileged", text) if names else None
+    return Violation("privileged", text) if names else None
 
 
-def _capabilities(spec: Object, _: Object, __: int) -> Finding | None:
+def _capabilities(spec: Object, _: Object, __: int) -> Violation | None:
     added = {name: items(context, "capabilities", "add") for name, context in _security(spec)}
     bad = {name: {*found} - _CAPABILITIES for name, found in added.items()}
     names = [name for name, found in bad.items() if found]
@@ -130,16 +130,16 @@ def _capabilities(spec: Object, _: Object, __: int) -> Finding | None:
         f"{_setters(False, names)} must not include {_joined(sorted(set().union(*bad.values())))} "
         "in securityContext.capabilities.add"
     )
-    return Finding("non-default capabilities", text) if names else None
+    return Violation("non-default capabilities", text) if names else None
 
 
-def _host_paths(spec: Object, _: Object, __: int) -> Finding | None:
+def _host_paths(spec: Object, _: Object, __: int) -> Violation | None:
     names = [str(v.get("name")) for v in items(spec, "volumes") if v.get("hostPath") is not None]
     text = f"{_count(names, 'volume')} {_joined(names)}"
-    return Finding("hostPath volumes", text) if names else None
+    return Violation("hostPath volumes", text) if names else None
 
 
-def _host_ports(spec: Object, _: Object, __: int) -> Finding | None:
+def _host_ports(spec: Object, _: Object, __: int) -> Violation | None:
     ports = {
         name: {str(port["hostPort"]) for port in items(container, "ports") if port.get("hostPort")}
         for name, container in _containers(spec)
@@ -150,10 +150,10 @@ def _host_ports(spec: Object, _: Object, __: int) -> Finding | None:
         f"{_setters(False, names)} {_count(names, 'uses', 'use')} {_count(used, 'hostPort')} "
         f"{', '.join(used)}"
     )
-    return Finding("hostPort", text) if names else None
+    return Violation("hostPort", text) if names else None
 
 
-def _probe_hosts(spec: Object, _: Object, __: int) -> Finding | None:
+def _probe_hosts(spec: Object, _: Object, __: int) -> Violation | None:
     found = {
         (name, host)
         for name, container in _containers(spec)
@@ -164,10 +164,10 @@ def _probe_hosts(spec: Object, _: Object, __: int) -> Finding | None:
     names, hosts = sorted({name for name, _ in found}), sorted({host for _, host in found})
     reason = "probe or lifecycle host"
     text = f"{_count(names, 'uses', 'use')} {_count(hosts, reason)} {_joined(hosts)}"
-    return Finding(reason, f"{_setters(False, names)} {text}") if found else None
+    return Violation(reason, f"{_setters(False, names)} {text}") if found else None
 
 
-def _app_armor(spec: Object, meta: Object, _: int) -> Finding | None:
+def _app_armor(spec: Object, meta: Object, _: int) -> Violation | None:
     pod, names, values = _values(
         spec,
         lambda context: dig(context, "appArmorProfile", "type"),
@@ -184,10 +184,10 @@ def _app_armor(spec: Object, meta: Object, _: int) -> Finding | None:
     text = f"{_setters(pod, names, annotations)} must not set AppArmor profile type to"
     if not shown:
         return None
-    return Finding(f"forbidden AppArmor {_count(shown, 'profile')}", f"{text} {_joined(shown)}")
+    return Violation(f"forbidden AppArmor {_count(shown, 'profile')}", f"{text} {_joined(shown)}")
 
 
-def _proc_mount(spec: Object, _: Object, __: int) -> Finding | None:
+def _proc_mount(spec: Object, _: Object, __: int) -> Violation | None:
     bad = {
         name: context["procMount"]
         for name, context in _security(spec)
@@ -197,10 +197,10 @@ def _proc_mount(spec: Object, _: Object, __: int) -> Finding | None:
         return None
     values = _joined(sorted(set(bad.values())))
     text = f"{_setters(False, [*bad])} must not set securityContext.procMount to {values}"
-    return Finding("procMount", text)
+    return Violation("procMount", text)
 
 
-def _selinux(spec: Object, _: Object, minor: int) -> Finding | None:
+def _selinux(spec: Object, _: Object, minor: int) -> Violation | None:
     allowed = (*_SELINUX_TYPES, *(("container_engine_t",) if minor >= 31 else ()))
 
     def is_bad(options: Object) -> bool:
@@ -219,10 +219,10 @@ def _selinux(spec: Object, _: Object, minor: int) -> Finding | None:
     text = (
         f"{_setters(pod, names)} set forbidden securityContext.seLinuxOptions: {'; '.join(details)}"
     )
-    return Finding("seLinuxOptions", text)
+    return Violation("seLinuxOptions", text)
 
 
-def _bad_seccomp(spec: Object) -> Finding | None:
+def _bad_seccomp(spec: Object) -> Violation | None:
     pod, names, values = _values(
         spec,
         lambda context: dig(context, "seccompProfile", "type"),
@@ -234,36 +234,36 @@ def _bad_seccomp(spec: Object) -> Finding | None:
         f"{_setters(pod, names)} must not set securityContext.seccompProfile.type to "
         f"{_joined(sorted(set(values)))}"
     )
-    return Finding("seccompProfile", text)
+    return Violation("seccompProfile", text)
 
 
-def _sysctls(spec: Object, _: Object, minor: int) -> Finding | None:
+def _sysctls(spec: Object, _: Object, minor: int) -> Violation | None:
     given = [str(each.get("name")) for each in items(spec, "securityContext", "sysctls")]
     found = [name for name in given if _SYSCTLS.get(name, _LATEST + 1) > minor]
-    return Finding("forbidden sysctls", ", ".join(found)) if found else None
+    return Violation("forbidden sysctls", ", ".join(found)) if found else None
 
 
-def _host_process(spec: Object, _: Object, __: int) -> Finding | None:
+def _host_process(spec: Object, _: Object, __: int) -> Violation | None:
     pod, names, values = _values(
         spec, lambda context: dig(context, "windowsOptions", "hostProcess"), bool
     )
     text = f"{_setters(pod, names)} must not set securityContext.windowsOptions.hostProcess=true"
-    return Finding("hostProcess", text) if values else None
+    return Violation("hostProcess", text) if values else None
 
 
-def _escalation(spec: Object, _: Object, minor: int) -> Finding | None:
+def _escalation(spec: Object, _: Object, minor: int) -> Violation | None:
     names = [n for n, c in _security(spec) if c.get("allowPrivilegeEscalation") is not False]
     if not names or _is_windows(spec, minor):
         return None
     text = f"{_setters(False, names)} must set securityContext.allowPrivilegeEscalation=false"
-    return Finding("allowPrivilegeEscalation != false", text)
+    return Violation("allowPrivilegeEscalation != false", text)
 
 
 def _is_windows(spec: Object, minor: int) -> bool:
     return minor >= 25 and dig(spec, "os", "name") == "windows"
 
 
-def _dropped_capabilities(spec: Object, _: Object, minor: int) -> Finding | None:
+def _dropped_capabilities(spec: Object, _: Object, minor: int) -> Violation | None:
     if _is_windows(spec, minor):
         return None
     kept, adding = [], []
@@ -284,10 +284,10 @@ def _dropped_capabilities(spec: Object, _: Object, minor: int) -> Finding | None
             f"{_setters(False, adding)} must not include {_joined(sorted(forbidden))} in "
             "securityContext.capabilities.add"
         )
-    return Finding("unrestricted capabilities", "; ".join(details)) if details else None
+    return Violation("unrestricted capabilities", "; ".join(details)) if details else None
 
 
-def _volume_types(spec: Object, _: Object, __: int) -> Finding | None:
+def _volume_types(spec: Object, _: Object, __: int) -> Violation | None:
     bad: dict[str, str] = {}
     for volume in items(spec, "volumes"):
         kind = next((key for key in volume if key != "name" and volume[key] is not None), "unknown")
@@ -298,31 +298,31 @@ def _volume_types(spec: Object, _: Object, __: int) -> Finding | None:
         f"{_count([*bad], 'volume')} {_joined(bad)} {_count([*bad], 'uses', 'use')} "
         f"{_count(kinds, 'restricted volume type')} {_joined(kinds)}"
     )
-    return Finding("restricted volume types", text) if bad else None
+    return Violation("restricted volume types", text) if bad else None
 
 
-def _non_root(spec: Object, _: Object, __: int) -> Finding | None:
+def _non_root(spec: Object, _: Object, __: int) -> Violation | None:
     if spec.get("hostUsers") is False:
         return None
     pod, names, values = _values(spec, lambda c: c.get("runAsNonRoot"), lambda value: not value)
     if values:
         text = f"{_setters(pod, names)} must not set securityContext.runAsNonRoot=false"
-        return Finding("runAsNonRoot != true", text)
+        return Violation("runAsNonRoot != true", text)
     if dig(spec, "securityContext", "runAsNonRoot"):
         return None
     silent = [name for name, context in _security(spec) if context.get("runAsNonRoot") is None]
     text = f"pod or {_setters(False, silent)} must set securityContext.runAsNonRoot=true"
-    return Finding("runAsNonRoot != true", text) if silent else None
+    return Violation("runAsNonRoot != true", text) if silent else None
 
 
-def _root_user(spec: Object, _: Object, __: int) -> Finding | None:
+def _root_user(spec: Object, _: Object, __: int) -> Violation | None:
     pod, names, values = _values(spec, lambda c: c.get("runAsUser"), lambda value: value == 0)
     if not values or spec.get("hostUsers") is False:
         return None
-    return Finding("runAsUser=0", f"{_setters(pod, names)} must not set runAsUser=0")
+    return Violation("runAsUser=0", f"{_setters(pod, names)} must not set runAsUser=0")
 
 
-def _seccomp(spec: Object, _: Object, minor: int) -> Finding | None:
+def _seccomp(spec: Object, _: Object, minor: int) -> Violation | None:
     if _is_windows(spec, minor):
         return None
     if found := _bad_seccomp(spec):
@@ -334,10 +334,10 @@ def _seccomp(spec: Object, _: Object, minor: int) -> Finding | None:
         f"pod or {_setters(False, silent)} must set securityContext.seccompProfile.type to "
         '"RuntimeDefault" or "Localhost"'
     )
-    return Finding("seccompProfile", text) if silent else None
+    return Violation("seccompProfile", text) if silent else None
 
 
-_Check = tuple[int, "Callable[[Object, Object, int], Finding | None]"]
+_Check = tuple[int, "Callable[[Object, Object, int], Violation | None]"]
 # With the first minor release that has them, in upstream's order.
 _BASELINE: Final[tuple[_Check, ...]] = (
     (0, _app_armor),
@@ -365,7 +365,7 @@ _RESTRICTED: Final[tuple[_Check, ...]] = (
 _REPLACED: Final = {_BASELINE[1]: 22, _BASELINE[3]: 0, _BASELINE[9]: 19}
 
 
-def findings(limit: Limit, meta: Object, spec: Object) -> list[Finding]:
+def findings(limit: Limit, meta: Object, spec: Object) -> list[Violation]:
     """What a pod does that its namespace's level forbids."""
     if limit.level == "privileged":
         return []
@@ -377,7 +377,7 @@ def findings(limit: Limit, meta: Object, spec: Object) -> list[Finding]:
     return [each for each in found if each is not None]
 
 
-def describe(found: Iterable[Finding]) -> str:
+def describe(found: Iterable[Violation]) -> str:
     """``privileged (container "a" must not …), hostPort (…)``."""
     return ", ".join(f"{reason} ({detail})" if detail else reason for reason, detail in found)
 

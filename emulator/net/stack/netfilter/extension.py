@@ -47,10 +47,10 @@ class Accept:
 
 ACCEPT_VERDICT = Accept()
 
-Verdict = Accept | Drop
+PacketVerdict = Accept | Drop
 Predicate = Callable[[Packet, str, str], bool]
 # A target's result: a verdict, or None to continue with the next rule.
-Action = Callable[[Packet, str, str], Verdict | None]
+Action = Callable[[Packet, str, str], PacketVerdict | None]
 
 
 class GivenOption(NamedTuple):

@@ -16,8 +16,8 @@ from podwire.emulator.net.stack.netfilter.extension import (
     READS_DPORT,
     READS_SEGMENT,
     Action,
+    PacketVerdict,
     Predicate,
-    Verdict,
 )
 from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch, device_matches
 from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
@@ -84,7 +84,7 @@ class CompiledRule:
         self.reads = READS_ADDRESSES
         self.general_tests = 0
         self.kind = CONTINUE
-        self.verdict: Verdict | None = None
+        self.verdict: PacketVerdict | None = None
         self.chain: Chain | None = None
         self.action: Action | None = None
 
@@ -213,7 +213,7 @@ class Walker:
 
     def _walk(
         self, table: Table, chain: Chain, packet: Packet, in_dev: str, out_dev: str
-    ) -> Verdict | None:
+    ) -> PacketVerdict | None:
         compiled = chain.compiled
         if compiled is None:
             compiled = chain.compiled = compile_chain(chain, table, self._env)

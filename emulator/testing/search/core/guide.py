@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.testing.search.core.generator import Uniform
-    from podwire.emulator.testing.search.core.reactor import Site
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.core.steps import Step
 
 RANDOM, GUIDED, CONTINUED = "random", "guided", "continued"
@@ -61,7 +61,7 @@ class _Rare(NamedTuple):
 class Guide:
     """``calm`` is what the run without faults reached."""
 
-    def __init__(self, uniform: Uniform, calm: Mapping[Site, Hits]) -> None:
+    def __init__(self, uniform: Uniform, calm: Mapping[CodeLocation, Hits]) -> None:
         self._uniform = uniform
         # Lines that run together count as one, and a frequent line counts as much as a rare one.
         moments = len({each.first for each in calm.values()})
@@ -69,13 +69,15 @@ class Guide:
         self._is_busy = any(each.times * moments >= MIN_CALM_HITS for each in calm.values())
         self._served = {site for site, each in calm.items() if each.is_served}
         self._test_weight = TEST_WEIGHT if self._served else 1
-        self._rare: dict[Site, _Rare] = {}
-        self._runs: Counter[Site] = Counter()
-        self._hits: Counter[Site] = Counter()
-        self._tried: dict[Site, Counter[str]] = defaultdict(Counter)
-        self._focused: Counter[Site] = Counter()
+        self._rare: dict[CodeLocation, _Rare] = {}
+        self._runs: Counter[CodeLocation] = Counter()
+        self._hits: Counter[CodeLocation] = Counter()
+        self._tried: dict[CodeLocation, Counter[str]] = defaultdict(Counter)
+        self._focused: Counter[CodeLocation] = Counter()
 
-    def learn(self, run: Choice, injected: Sequence[Step], reached: Mapping[Site, Hits]) -> None:
+    def learn(
+        self, run: Choice, injected: Sequence[Step], reached: Mapping[CodeLocation, Hits]
+    ) -> None:
         """Note the outcome of a run that passed."""
         for site, hits in reached.items():
             self._tried[site].update(hits.faults)
@@ -107,7 +109,7 @@ class Guide:
             return fresh._replace(steps=(), guidance=guidance)
         return fresh
 
-    def _weights(self) -> dict[Site, float]:
+    def _weights(self) -> dict[CodeLocation, float]:
         """A site that has had fewer faults than most gets more."""
         counts = {site: self._tried[site].total() + 1 for site in (*self._calm, *self._rare)}
         usual = statistics.median_high(counts.values() or [1])
@@ -116,7 +118,7 @@ class Guide:
             for site, count in counts.items()
         }
 
-    def _attention(self, site: Site) -> float:
+    def _attention(self, site: CodeLocation) -> float:
         """A continued run counts even if it has not ended yet, or did not get to its site."""
         count = self._tried[site].total() + self._focused[site] + self._uniform()
         return count * math.sqrt(self._runs[site])

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.search.core.steps import Step
 
 # A file and a line of the code under test, or a label of ``sometimes`` and 0.
-Site = tuple[str, int]
+CodeLocation = tuple[str, int]
 
 MAX_OVERLAP: Final = 3
 MAX_BURST: Final = 5
@@ -58,13 +58,13 @@ class Guidance(NamedTuple):
 
     seed: int
     # For each site of the calm run, the share of the first faults that one of its hits gets.
-    calm: Mapping[Site, float]
+    calm: Mapping[CodeLocation, float]
     # For each other site, its mean hits in the runs that reached it, divided by its weight.
-    rare: Mapping[Site, float]
+    rare: Mapping[CodeLocation, float]
     # The classes of the faults that have begun at each site.
-    tried: Mapping[Site, Mapping[str, int]]
+    tried: Mapping[CodeLocation, Mapping[str, int]]
     # A site that gets a fault in any case, and the block and the time at which it is reached.
-    focus: Site | None = None
+    focus: CodeLocation | None = None
     begins: tuple[int, int] = (0, 0)
 
 
@@ -104,11 +104,11 @@ class Reactor:
         self._eagerness = pick(uniform, EAGERNESS)
         self._calm_us = uniform() * min(self._length_s / 30, LONGEST_CALM_S) * SECOND
         self._burst = [*planned]
-        self._tries: Counter[Site] = Counter()
+        self._tries: Counter[CodeLocation] = Counter()
         # All sites of one moment share a random number, and at most one fault.
         self._moment_us, self._number = -1, 1.0
 
-    def reached(self, site: Site, pod: str, now_us: int) -> Step | None:
+    def reached(self, site: CodeLocation, pod: str, now_us: int) -> Step | None:
         """Return the fault to add, now that the code of ``pod`` has reached a site."""
         if now_us != self._moment_us:
             self._moment_us, self._number = now_us, self._uniform()
@@ -129,14 +129,16 @@ class Reactor:
             self._tries[site] += 1
         return step
 
-    def _probability(self, site: Site) -> float:
+    def _probability(self, site: CodeLocation) -> float:
         if site == self._guidance.focus and not self._tries[site]:
             return 1.0
         if (share := self._guidance.calm.get(site)) is not None:
             return share * self._first_faults
         return self._eagerness / (self._guidance.rare.get(site, 1.0) + self._tries[site])
 
-    def _draw(self, site: Site, pod: str, now_us: int, active: Sequence[Step]) -> Step | None:
+    def _draw(
+        self, site: CodeLocation, pod: str, now_us: int, active: Sequence[Step]
+    ) -> Step | None:
         uniform, tried = self._uniform, self._guidance.tried.get(site, {})
         classes: dict[str, Step] = {}
         for _ in range(CANDIDATES):

@@ -12,7 +12,7 @@ from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.userland.dns.core.checks import checks
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError
-from podwire.emulator.userland.dns.core.verdict import Judge, Problem, repair
+from podwire.emulator.userland.dns.core.verdict import ConfigDefect, Judge, repair
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.corefile import Line, ServerBlock
     from podwire.emulator.userland.dns.core.dry_run import Outcome
     from podwire.emulator.userland.dns.core.server import DnsServer, Environment
-    from podwire.emulator.userland.dns.core.verdict import Verdict
+    from podwire.emulator.userland.dns.core.verdict import ConfigAssessment
 
 MAX_LISTED: Final = 3
 _KUBECTL: Final = ("kubectl", "-n", "kube-system")
@@ -30,10 +30,10 @@ _RESTART: Final[Sequence[str]] = (*_KUBECTL, "rollout", "restart", "deployment",
 _DEPLOYMENT: Final = ("Deployment", "coredns", "kube-system")
 # If no edit of the Corefile opens a port, the mistake is in the probe or the Service.
 _KINDS: Final = {
-    Problem.PROBE: "pod-probe",
-    Problem.PORT: "target-port",
-    Problem.LOOP: "dns-loop",
-    Problem.REJECTED: "dns-corefile",
+    ConfigDefect.PROBE: "pod-probe",
+    ConfigDefect.PORT: "target-port",
+    ConfigDefect.LOOP: "dns-loop",
+    ConfigDefect.REJECTED: "dns-corefile",
 }
 
 
@@ -65,7 +65,7 @@ def review(
     actual = Judge(replica.given, port, probes)
     ideal = Judge(replica.given._replace(cluster=names, is_synced=lambda: True), port, probes)
 
-    def judge(corefile: str | None, checks: Sequence[Check]) -> Verdict:
+    def judge(corefile: str | None, checks: Sequence[Check]) -> ConfigAssessment:
         return ideal.verdict(lambda: replica.parse(corefile), checks)
 
     try:
@@ -94,7 +94,7 @@ def review(
     return {"answer": answer, "reason": reason, "is_in_effect": is_in_effect}
 
 
-def _is_delegated(verdict: Verdict, names: ClusterNames) -> bool:
+def _is_delegated(verdict: ConfigAssessment, names: ClusterNames) -> bool:
     """Whether a name is left to another server in the cluster, which may know it."""
     upstream = verdict.outcome.trail.upstream if verdict.outcome else ""
     owners = {
@@ -124,7 +124,7 @@ def _answer(outcome: Outcome) -> DnsAnswer:
     }
 
 
-def _symptom(verdict: Verdict) -> str:
+def _symptom(verdict: ConfigAssessment) -> str:
     if verdict.outcome is None or (service := verdict.outcome.check.service) is None:
         return verdict.text
     answer = _answer(verdict.outcome)
@@ -139,7 +139,7 @@ def _symptom(verdict: Verdict) -> str:
     return f"{by} {does}, but Service {label} is {own or 'without endpoints'}{more}"
 
 
-def _of_corefile(verdict: Verdict, *, is_pending: bool) -> Reason:
+def _of_corefile(verdict: ConfigAssessment, *, is_pending: bool) -> Reason:
     kind, trail = (
         _KINDS.get(verdict.problem, "dns-answer"),
         verdict.outcome and verdict.outcome.trail,
@@ -164,7 +164,7 @@ def _with_repair(reason: Reason, name: str, mistakes: Sequence[str], repaired: s
     )
 
 
-def _of_replica(verdict: Verdict, *, is_loaded: bool) -> Reason:
+def _of_replica(verdict: ConfigAssessment, *, is_loaded: bool) -> Reason:
     """Explain why a replica is wrong although the stored Corefile is right."""
     kind, problem, remedy = "dns-corefile", "has not loaded the current Corefile", "Restart CoreDNS"
     command, outcome = _RESTART, verdict.outcome

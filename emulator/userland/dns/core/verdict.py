@@ -25,7 +25,7 @@ MAX_EDITS: Final = 8
 MAX_TRIALS: Final = 300
 
 
-class Problem(IntEnum):
+class ConfigDefect(IntEnum):
     """What is wrong with a configuration; a higher one hides the lower ones."""
 
     NONE = 0
@@ -36,10 +36,10 @@ class Problem(IntEnum):
     REJECTED = 5
 
 
-class Verdict(NamedTuple):
+class ConfigAssessment(NamedTuple):
     """The worst problem; ``outcome`` is the first wrong one, or else the first."""
 
-    problem: Problem
+    problem: ConfigDefect
     # Of wrong answers, or of probes without a server.
     count_wrong: int = 0
     # The description of a problem other than an answer.
@@ -59,21 +59,23 @@ class Judge(NamedTuple):
         blocks: Callable[[], Sequence[ServerBlock]],
         checks: Sequence[Check],
         live: DnsServer | None = None,
-    ) -> Verdict:
+    ) -> ConfigAssessment:
         """Judge a start with these blocks, or the server ``live`` that has them."""
         try:
             run = DryRun(blocks(), self.given, live)
         except CorefileError as error:
-            return Verdict(Problem.REJECTED, text=f"CoreDNS rejects its Corefile ({error})")
+            return ConfigAssessment(
+                ConfigDefect.REJECTED, text=f"CoreDNS rejects its Corefile ({error})"
+            )
         for entry, loop in () if live else run.server.loops:
             trail = run.query(entry, Request(loop.probe, loop.probe, HINFO, 1, CLIENT, 0.0))
             if loop.found:
                 text = f"CoreDNS crashes because it forwards queries to itself ({trail.upstream})"
-                return Verdict(Problem.LOOP, text=text)
+                return ConfigAssessment(ConfigDefect.LOOP, text=text)
         hosts = [each for each in self.given.addresses if each not in ("127.0.0.1", "::1")]
         if (port := run.port(hosts, self.port)) is None:
             text = f"CoreDNS does not listen on port {self.port} of its pod's address"
-            return Verdict(Problem.PORT, text=text)
+            return ConfigAssessment(ConfigDefect.PORT, text=text)
         unserved = [
             f"{plugin} on port {number}"
             for plugin, number in ({} if live else self.probes).items()
@@ -81,18 +83,18 @@ class Judge(NamedTuple):
         ]
         if unserved:
             text = f"CoreDNS has no plugin {unserved[0]} to answer its pods' probe"
-            return Verdict(Problem.PROBE, len(unserved), text)
+            return ConfigAssessment(ConfigDefect.PROBE, len(unserved), text)
         outcomes = [*filter(None, (run.look_up(port, each) for each in checks))]
         wrong = [each for each in outcomes if not each.is_right]
-        problem = Problem.ANSWER if wrong else Problem.NONE
-        return Verdict(problem, len(wrong), outcome=next(iter(wrong or outcomes), None))
+        problem = ConfigDefect.ANSWER if wrong else ConfigDefect.NONE
+        return ConfigAssessment(problem, len(wrong), outcome=next(iter(wrong or outcomes), None))
 
 
 def repair(
     text: str,
     standard: str,
     checks: Sequence[Check],
-    judge: Callable[[str, Sequence[Check]], Verdict],
+    judge: Callable[[str, Sequence[Check]], ConfigAssessment],
 ) -> tuple[list[str], str]:
     """Return the mistakes in a Corefile, and its text without them.
 
@@ -106,7 +108,7 @@ def repair(
         line = verdict.outcome.trail.line if verdict.outcome else None
         near, before = line.number - 1 if line else 0, judge(text, sample)[:2]
         edits = [*towards(lines, standard.splitlines())]
-        edits += narrowing(lines, is_rejected=verdict.problem is Problem.REJECTED)
+        edits += narrowing(lines, is_rejected=verdict.problem is ConfigDefect.REJECTED)
         edits.sort(key=lambda edit: (edit.cost, abs(edit.start - near)))
         for edit in edits[: MAX_TRIALS - trials]:
             trials, changed = trials + 1, "\n".join((*edit.splice(lines, edit.new), ""))

@@ -19,8 +19,8 @@ from podwire.emulator.userland.images.httpd.core.config import ROOT, load
 from podwire.emulator.userland.images.httpd.core.site import (
     FilePart,
     Forward,
+    HttpdSite,
     RequestInfo,
-    Site,
     SiteResponse,
 )
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError
@@ -65,7 +65,7 @@ class _Httpd:
         numbers = tuple(map(int, version.split(".")))
         self._ctx = ctx
         self._config = config
-        self._site = Site(config, ctx.files, numbers)
+        self._site = HttpdSite(config, ctx.files, numbers)
         self._version = version
         tokens = _TOKENS.get(config.main.last("servertokens", "full").lower())
         short = version if tokens == 3 else ".".join(version.split(".")[:tokens])

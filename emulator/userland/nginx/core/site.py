@@ -30,7 +30,7 @@ ERROR_LOG: Final = "/var/log/nginx/error.log"
 _VALID_NAME: Final = re.compile(r"[A-Za-z0-9-]+")
 
 
-class Site:
+class NginxSite:
     """What nginx needs to answer requests."""
 
     def __init__(

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.maps import Map
     from podwire.emulator.userland.nginx.core.response import Headers, Outcome
-    from podwire.emulator.userland.nginx.core.site import Site
+    from podwire.emulator.userland.nginx.core.site import NginxSite
     from podwire.emulator.userland.nginx.core.syntax import Directive
     from podwire.emulator.userland.nginx.core.variables import Request
 
@@ -49,7 +49,7 @@ _REASONS: Final = {200: "OK", 201: "Created", 202: "Accepted", 204: "No Content"
 class Visit:
     """One request, with everything that variables can ask for."""
 
-    site: Site
+    site: NginxSite
     server: Server
     request: Request
     host: str
@@ -67,7 +67,7 @@ class Visit:
     proxy_port: str
 
     def __init__(
-        self, site: Site, server: Server, request: Request, host: str, now_s: float
+        self, site: NginxSite, server: Server, request: Request, host: str, now_s: float
     ) -> None:
         self.site = site
         self.server = server

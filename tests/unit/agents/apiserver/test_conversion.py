@@ -18,7 +18,7 @@ from tests.support.apiserver.api_servers import TOKEN, api_server, free_port
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.apiserver.api_servers import World
+    from tests.support.apiserver.api_servers import RunningApiServer
 
 Obj = dict[str, Any]
 TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
@@ -59,7 +59,7 @@ class Webhook:
                 "metadata": {"name": "other", "labels": labels}}  # fmt: skip
 
     @contextlib.asynccontextmanager
-    async def served(self, server: World) -> AsyncIterator[None]:
+    async def served(self, server: RunningApiServer) -> AsyncIterator[None]:
         app = web.Application()
         app.router.add_post("/convert", self.convert)
         runner = web.AppRunner(app)
@@ -72,7 +72,7 @@ class Webhook:
         finally:
             await runner.cleanup()
 
-    def definition(self, server: World) -> Obj:
+    def definition(self, server: RunningApiServer) -> Obj:
         def version(name: str, *fields: str) -> Obj:
             spec = {"type": "object", "properties": {each: {"type": "string"} for each in fields}}
             schema = {"type": "object", "properties": {"spec": spec}}

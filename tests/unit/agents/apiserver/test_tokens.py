@@ -29,7 +29,7 @@ def pem(key: Any) -> bytes:
     return data
 
 
-class World:
+class TokenHarness:
     def __init__(self) -> None:
         self.now = 1_000_000.0
         self.objects: dict[tuple[str, str, str], Any] = {
@@ -49,7 +49,7 @@ class World:
 
 
 def test_a_token_identifies_its_bearer_until_it_expires() -> None:
-    world = World()
+    world = TokenHarness()
     token = world.issue()
     head, claims = (
         json.loads(base64.urlsafe_b64decode(part + b"=" * (-len(part) % 4)))
@@ -68,7 +68,7 @@ def test_a_token_identifies_its_bearer_until_it_expires() -> None:
 
 
 def test_a_token_is_invalid_once_its_pod_or_account_is_deleted() -> None:
-    world = World()
+    world = TokenHarness()
     bound = world.issue(boundObjectRef={"kind": "Pod", "name": "p", "uid": "u2"})
     assert world.tokens.user(bound) is not None
     del world.objects["pods", "ns", "p"]
@@ -79,7 +79,7 @@ def test_a_token_is_invalid_once_its_pod_or_account_is_deleted() -> None:
 
 
 def test_forged_foreign_and_broken_tokens_authenticate_no_user() -> None:
-    world, other = World(), World()
+    world, other = TokenHarness(), TokenHarness()
     token = world.issue()
     head, body, signature = token.split(b".")
     forged = base64.urlsafe_b64encode(b'{"aud":["x"]}').rstrip(b"=")
@@ -97,7 +97,7 @@ def test_forged_foreign_and_broken_tokens_authenticate_no_user() -> None:
 
 
 def test_invalid_requests_are_reported() -> None:
-    world = World()
+    world = TokenHarness()
     with pytest.raises(StatusError, match="less than 10 minutes"):
         world.issue(expirationSeconds=60)
     with pytest.raises(StatusError, match='pods "gone" not found'):
@@ -110,7 +110,7 @@ def test_invalid_requests_are_reported() -> None:
 
 def test_a_kubelet_token_is_valid_for_a_year() -> None:
     """Old programs read their token only once; the response still gives the refresh time."""
-    world = World()
+    world = TokenHarness()
     reference = {"kind": "Pod", "apiVersion": "v1", "name": "p", "uid": "u2"}
     spec = {"expirationSeconds": 3607, "boundObjectRef": reference}
     status = world.tokens.issue("ns", ACCOUNT, spec)

@@ -25,7 +25,7 @@ from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_node import attributes, neighbor, node
 from tests.support.bgp.bgp_routes import routes_of
 from tests.support.bgp.bgp_speakers import (
-    World,
+    SpeakerNetwork,
     bgp,
     calico_bgp,
     channel,
@@ -88,9 +88,9 @@ class Host:
         yield
 
 
-def two(**changes: object) -> tuple[World, Host]:
+def two(**changes: object) -> tuple[SpeakerNetwork, Host]:
     """Return 10.0.0.1, for the commands, and its peer 10.0.0.2, which announces two networks."""
-    world = World()
+    world = SpeakerNetwork()
     peer = calico_bgp("Mesh", "10.0.0.2", **changes)
     world.add(speaker_config("10.0.0.1", [peer], ["192.168.1.0/26"], hostname="kube-0"))
     other = ["192.168.2.0/26", "192.168.3.0/26"]
@@ -157,7 +157,7 @@ def test_a_session_is_shown_with_what_it_agreed_on() -> None:
 
 def test_limits_are_shown_where_they_are_set() -> None:
     limited = channel(import_limit=Limit(10, LimitAction.RESTART))
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [bgp("Mesh", "10.0.0.2", ipv4=limited)]))
     shown = ask(Engine(Host(world.speakers["10.0.0.1"])), "show protocols all Mesh")
     assert "   Import limit:   10" in shown
@@ -165,7 +165,7 @@ def test_limits_are_shown_where_they_are_set() -> None:
 
 
 def test_a_restart_in_progress_is_shown_as_calicos_readiness_probe_expects() -> None:
-    world = World()
+    world = SpeakerNetwork()
     speaker = world.add(speaker_config("10.0.0.1", [calico_bgp("Mesh", "10.0.0.2")]), recover=True)
     shown = ask(Engine(Host(speaker)), "show status")
     assert shown == [

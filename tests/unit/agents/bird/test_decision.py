@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.bird.core.config import Dest, Limit, LimitAction, NextHopRule, Timers
 from podwire.agents.bird.core.events import ProtocolLogged, SessionDown
-from podwire.agents.bird.core.filters.evaluation import FRESH_MED, Verdict
+from podwire.agents.bird.core.filters.evaluation import FRESH_MED, FilterVerdict
 from podwire.agents.bird.core.filters.language import (
     Accept,
     AddCommunity,
@@ -37,7 +37,7 @@ from podwire.agents.bird.core.routes.export import ExportContext, exported_attri
 from podwire.agents.bird.core.routes.nexthop import Resolver
 from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.session.error_wait import ErrorWait
-from tests.support.bgp.bgp_speakers import World, bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import SpeakerNetwork, bgp, channel, speaker_config
 from tests.support.bgp.prefix_sets import net_in
 
 TABLE = Table(Afi.IPV4)
@@ -163,12 +163,15 @@ def test_med_and_intransitive_communities_do_not_leave_the_as() -> None:
     transitive, local = b"\0\2" + bytes(6), b"\x40\4" + bytes(6)
     attrs = Attrs(med=5, ext_communities=transitive + local + transitive)
     path = Path(source("a", external=True), attrs, 0.0, hop=hop())
-    within = exported_attributes(Verdict(True, attrs), path, INSIDE, channel())
+    within = exported_attributes(FilterVerdict(True, attrs), path, INSIDE, channel())
     assert (within.med, within.ext_communities) == (5, attrs.ext_communities)
-    beyond = exported_attributes(Verdict(True, attrs), path, OUTSIDE, channel())
+    beyond = exported_attributes(FilterVerdict(True, attrs), path, OUTSIDE, channel())
     assert (beyond.med, beyond.ext_communities) == (None, transitive * 2)
     # Unless a filter of ours has set it.
-    assert exported_attributes(Verdict(True, attrs, FRESH_MED), path, OUTSIDE, channel()).med == 5
+    assert (
+        exported_attributes(FilterVerdict(True, attrs, FRESH_MED), path, OUTSIDE, channel()).med
+        == 5
+    )
 
 
 def test_a_local_address_is_not_a_usable_next_hop() -> None:
@@ -208,8 +211,8 @@ def test_only_equal_routes_are_merged() -> None:
 # Announcements to peers
 
 
-def line(*configs: tuple[str, list[object], list[str]]) -> World:
-    world = World()
+def line(*configs: tuple[str, list[object], list[str]]) -> SpeakerNetwork:
+    world = SpeakerNetwork()
     for router_id, peers, routes in configs:
         world.add(speaker_config(router_id, peers, routes))  # type: ignore[arg-type]
     world.run(5, lambda: world.is_up(*world.speakers))

@@ -28,7 +28,7 @@ from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.netlink import NamespacePort
 from tests.support.bgp.bgp_node import config, node
-from tests.support.bgp.bgp_speakers import World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import SpeakerNetwork, bgp, calico_bgp, channel, speaker_config
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import BgpConfig
@@ -38,7 +38,7 @@ NAMES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
 KEY = Net.parse("192.168.1.0/24").key
 
 
-def mesh(world: World, name: str, *also: BgpConfig) -> None:
+def mesh(world: SpeakerNetwork, name: str, *also: BgpConfig) -> None:
     peers = [calico_bgp(other, other) for other in NAMES if other != name]
     world.add(speaker_config(name, [*peers, *also], [f"192.168.{name[-1]}.0/24"]))
 
@@ -47,7 +47,7 @@ def mesh(world: World, name: str, *also: BgpConfig) -> None:
 def test_a_late_node_gets_its_peers_own_and_external_routes(
     outside: bool,
 ) -> None:
-    world = World()
+    world = SpeakerNetwork()
     tor = bgp("tor", "10.0.0.9", peer_as=65001, multihop=4)
     mesh(world, NAMES[0], *([tor] if outside else []))
     mesh(world, NAMES[1])

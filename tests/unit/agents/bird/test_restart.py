@@ -25,7 +25,14 @@ from podwire.agents.bird.core.snapshot import protocols
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_restarts import BOTH, INSIDE, capable, keys, learnt, with_routes
-from tests.support.bgp.bgp_speakers import HandPeer, World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import (
+    HandPeer,
+    SpeakerNetwork,
+    bgp,
+    calico_bgp,
+    channel,
+    speaker_config,
+)
 from tests.support.bgp.bgp_updates import update
 
 END_OF_RIB = bytes(4)
@@ -204,7 +211,7 @@ def test_the_recovery_of_a_restart_is_limited() -> None:
     config = speaker_config(
         "10.0.0.1", [calico_bgp("x", "10.0.0.9")], ["10.1.0.0/24"], recovery_wait_s=10.0
     )
-    world = World()
+    world = SpeakerNetwork()
     speaker = world.add(config, recover=True)
     world.run(9)
     assert speaker.recovering
@@ -245,7 +252,7 @@ def test_bfd_down_closes_a_session_immediately(graceful: bool, left: int) -> Non
 
 
 def test_bfd_is_requested_while_a_session_is_up() -> None:
-    world = World()
+    world = SpeakerNetwork()
     peers = [bgp("b", "10.0.0.2", bfd=BfdOptions())]
     world.add(speaker_config("10.0.0.1", peers, bfd=BfdConfig()))
     world.add(speaker_config("10.0.0.2", [bgp("a", "10.0.0.1")]))
@@ -255,12 +262,12 @@ def test_bfd_is_requested_while_a_session_is_up() -> None:
     assert asked_of_bfd(world) == [BfdWanted, BfdUnwanted]
 
 
-def asked_of_bfd(world: World) -> list[type]:
+def asked_of_bfd(world: SpeakerNetwork) -> list[type]:
     return [type(e) for _, _, e in world.events if isinstance(e, BfdWanted | BfdUnwanted)]
 
 
 def test_a_session_survives_disabling_bfd_and_uses_it_again_later() -> None:
-    world = World()
+    world = SpeakerNetwork()
     peers = [bgp("b", "10.0.0.2", bfd=BfdOptions())]
     speaker = world.add(speaker_config("10.0.0.1", peers))
     world.add(speaker_config("10.0.0.2", [bgp("a", "10.0.0.1")]))
@@ -274,7 +281,7 @@ def test_a_session_survives_disabling_bfd_and_uses_it_again_later() -> None:
 
 
 def test_ttl_security_sends_255_and_checks_the_minimum_for_the_hops() -> None:
-    world = World()
+    world = SpeakerNetwork()
     secure = bgp("b", "10.0.0.2", peer_as=65002, multihop=3, ttl_security=True)
     world.add(speaker_config("10.0.0.1", [secure]))
     world.run(5)

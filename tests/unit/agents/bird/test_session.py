@@ -16,7 +16,7 @@ from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.snapshot import protocols
 from tests.support.bgp.bgp_speakers import (
     HandPeer,
-    World,
+    SpeakerNetwork,
     bgp,
     calico_bgp,
     channel,
@@ -51,7 +51,7 @@ def test_update_and_end_of_rib_match_calico_byte_for_byte() -> None:
 
 
 def test_two_speakers_exchange_their_blocks() -> None:
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [calico_bgp("b", "10.0.0.2")], ["192.168.1.0/26"]))
     world.add(speaker_config("10.0.0.2", [calico_bgp("a", "10.0.0.1")], ["192.168.2.0/26"]))
     assert world.run(5, lambda: "192.168.2.0/26" in world.table("10.0.0.1"))
@@ -77,7 +77,7 @@ def test_a_changed_preference_of_static_routes_sends_no_update() -> None:
 
 
 def test_a_withdrawn_block_is_removed_by_the_peer() -> None:
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [bgp("b", "10.0.0.2")], ["192.168.1.0/26"]))
     world.add(speaker_config("10.0.0.2", [bgp("a", "10.0.0.1")]))
     assert world.run(5, lambda: world.table("10.0.0.2"))
@@ -89,7 +89,7 @@ def test_ipv6_routes_travel_over_an_ipv4_session() -> None:
     hop = Net.parse("fd00:64::11/128").network.to_bytes(16, "big")
     one = bgp("b", "10.0.0.2", ipv6=channel(next_hop_address=hop))
     two = bgp("a", "10.0.0.1", ipv6=channel())
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [one], ["fd00:126::/122", "192.168.1.0/26"]))
     world.add(speaker_config("10.0.0.2", [two]))
     assert world.run(5, lambda: world.table("10.0.0.2", Afi.IPV6))
@@ -101,7 +101,7 @@ def test_each_family_has_its_own_preference() -> None:
     hop = Net.parse("fd00:64::11/128").network.to_bytes(16, "big")
     one = bgp("b", "10.0.0.2", ipv6=channel(next_hop_address=hop))
     two = bgp("a", "10.0.0.1", ipv4=channel(preference=120), ipv6=channel(preference=130))
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [one], ["fd00:126::/122", "192.168.1.0/26"]))
     world.add(speaker_config("10.0.0.2", [two]))
     assert world.run(5, lambda: world.table("10.0.0.2", Afi.IPV6))
@@ -113,7 +113,7 @@ def test_each_family_has_its_own_preference() -> None:
 def test_a_connection_collision_leaves_one_stable_session() -> None:
     """RFC 4271 6.8: both sides dial in the same instant, many times over."""
     for seed in range(20):
-        world = World(latency_s=0.01)
+        world = SpeakerNetwork(latency_s=0.01)
         for me, other in (("10.0.0.1", "10.0.0.2"), ("10.0.0.2", "10.0.0.1")):
             world.add(speaker_config(me, [calico_bgp("peer", other)]), seed=seed)
         assert world.run(4, partial(world.is_up, "10.0.0.1", "10.0.0.2"))
@@ -125,7 +125,7 @@ def test_a_connection_collision_leaves_one_stable_session() -> None:
 
 
 def test_a_crashed_peers_routes_stay_for_its_restart_time_and_no_longer() -> None:
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [calico_bgp("b", "10.0.0.2")]))
     world.add(speaker_config("10.0.0.2", [calico_bgp("a", "10.0.0.1")], ["192.168.2.0/26"]))
     assert world.run(5, lambda: world.table("10.0.0.1"))
@@ -137,7 +137,7 @@ def test_a_crashed_peers_routes_stay_for_its_restart_time_and_no_longer() -> Non
 
 
 def test_a_peer_that_sends_a_cease_loses_its_routes_immediately() -> None:
-    world = World()
+    world = SpeakerNetwork()
     world.add(speaker_config("10.0.0.1", [calico_bgp("b", "10.0.0.2")]))
     two = world.add(speaker_config("10.0.0.2", [calico_bgp("a", "10.0.0.1")], ["192.168.2.0/26"]))
     assert world.run(5, lambda: world.table("10.0.0.1"))

@@ -29,7 +29,14 @@ from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_restarts import BOTH, INSIDE, capable, keys, learnt, with_routes
-from tests.support.bgp.bgp_speakers import HandPeer, World, bgp, calico_bgp, channel, speaker_config
+from tests.support.bgp.bgp_speakers import (
+    HandPeer,
+    SpeakerNetwork,
+    bgp,
+    calico_bgp,
+    channel,
+    speaker_config,
+)
 from tests.support.bgp.bgp_updates import update
 
 PLAIN = Capabilities(families=(1,), route_refresh=True, as4=64512)
@@ -81,7 +88,7 @@ def test_recovery_does_not_wait_for_a_peer_without_graceful_restart() -> None:
 
 def test_recovery_does_not_wait_for_a_removed_peer() -> None:
     one = calico_bgp("x", "10.0.0.9", passive=True)
-    speaker = World().add(speaker_config("10.0.0.1", [one]), recover=True)
+    speaker = SpeakerNetwork().add(speaker_config("10.0.0.1", [one]), recover=True)
     assert speaker.recovering
     speaker.configure(speaker_config("10.0.0.1"), now=1.0)
     assert not speaker.recovering
@@ -173,7 +180,7 @@ def test_a_repeated_route_that_a_filter_rejected_is_not_counted_as_new() -> None
 
 
 def test_redialing_a_peer_that_refuses_the_connection_is_delayed() -> None:
-    world = World()
+    world = SpeakerNetwork()
     hasty = bgp("b", "10.0.0.2", timers=Timers(connect_delay_s=0.0))
     world.add(speaker_config("10.0.0.1", [hasty]))
     world.run(10)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from podwire.agents.bird.core.config import BfdOptions, GracefulRestart, NextHopRule
-from podwire.agents.bird.core.filters.evaluation import FilterContext, Verdict, evaluate
+from podwire.agents.bird.core.filters.evaluation import FilterContext, FilterVerdict, evaluate
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import (
     AS_SEQUENCE,
@@ -352,14 +352,14 @@ def test_rules_of_a_filter_match_and_change_what_routes_carry(asn: int) -> None:
     assert session.ipv4 is not None
     facts = FilterContext(Source.BGP)
 
-    def comes_in(attrs: Attrs) -> Verdict:
+    def comes_in(attrs: Attrs) -> FilterVerdict:
         return evaluate(session.ipv4.import_filter, Net.parse("10.9.0.0/16"), attrs, facts)
 
-    def goes_out(net: str, attrs: Attrs) -> Verdict:
+    def goes_out(net: str, attrs: Attrs) -> FilterVerdict:
         return evaluate(session.ipv4.export_filter, Net.parse(net), attrs, facts)
 
     marked = Attrs(communities=bytes.fromhex("fde80064"))
-    assert comes_in(marked) == Verdict(True, marked._replace(local_pref=2147483391))
+    assert comes_in(marked) == FilterVerdict(True, marked._replace(local_pref=2147483391))
     path = build_path([(AS_SEQUENCE, (65000, 65001, 7))])
     assert not comes_in(Attrs(as_path=path)).accept
     # The remaining routes are rejected from internal peers only.

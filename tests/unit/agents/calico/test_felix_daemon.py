@@ -23,7 +23,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.role import RoleEnv
 from tests.support.networks.calico_far_pods import POLICIES, pod, sets_of
 from tests.support.networks.calico_memory import MemoryDatastore
-from tests.support.networks.calico_policy_world import NODE, World
+from tests.support.networks.calico_policy_world import NODE, PolicyNode
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ class Running:
     """One felix on the policy world's node, with an in-memory datastore."""
 
     def __init__(self) -> None:
-        self.world = World()
+        self.world = PolicyNode()
         self.store = MemoryDatastore()
         self.ready = asyncio.Event()
         for resource in self.world.base:

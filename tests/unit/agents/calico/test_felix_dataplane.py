@@ -44,7 +44,7 @@ COMMIT
 """
 
 
-class World:
+class FelixNodes:
     """Two nodes; node 0 has felix and the pods .2 (web) and .3 (client), node 1 the pod .67."""
 
     def __init__(self, *, mode: str = "Always", **more) -> None:
@@ -129,7 +129,7 @@ DENY_ALL = policy("default/knp.default.deny-all", "all()", ("Ingress", "Egress")
 
 
 def test_without_policies_all_traffic_is_allowed() -> None:
-    world = World()
+    world = FelixNodes()
     world.bird()
     assert world.net.ping(world.client, "192.168.0.2").ttl == 63
     assert world.net.ping(world.client, "192.168.0.67").ttl == 62
@@ -138,7 +138,7 @@ def test_without_policies_all_traffic_is_allowed() -> None:
 
 
 def test_the_tunnel_has_its_address_and_mtu() -> None:
-    world = World()
+    world = FelixNodes()
     link = world.root.link("tunl0")
     assert (link.kind, link.mtu, link.up) == ("ipip", 1480, True)
     assert [format_ip(a.ip) for a in world.root.addrs() if a.dev == "tunl0"] == ["192.168.0.0"]
@@ -146,7 +146,7 @@ def test_the_tunnel_has_its_address_and_mtu() -> None:
 
 
 def test_a_policy_drops_what_it_does_not_allow_and_replies_still_pass() -> None:
-    world = World()
+    world = FelixNodes()
     world.apply(policies=(policy("default/knp.default.closed", "app == 'web'", ("Ingress",)),))
     assert world.net.ping(world.client, "192.168.0.2") is None
     # The isolated pod may send requests and gets replies; its node always reaches it.
@@ -155,7 +155,7 @@ def test_a_policy_drops_what_it_does_not_allow_and_replies_still_pass() -> None:
 
 
 def test_a_new_flow_is_dropped_once_a_policy_denies_it() -> None:
-    world = World()
+    world = FelixNodes()
     sock = world.client.sockets.ping_open()
     for seq in (1, 2):
         sock.send(parse_ip("192.168.0.2"), seq, b"x", ttl=64, dont_fragment=True)
@@ -166,7 +166,7 @@ def test_a_new_flow_is_dropped_once_a_policy_denies_it() -> None:
 
 
 def test_egress_policy_applies_at_the_sender() -> None:
-    world = World()
+    world = FelixNodes()
     world.bird()
     rule = PolicyRule("Allow", destination=EntityRule(selector=parse_selector("app == 'remote'")))
     world.apply(
@@ -177,7 +177,7 @@ def test_egress_policy_applies_at_the_sender() -> None:
 
 
 def test_a_drop_names_the_chain_the_rule_and_the_policies() -> None:
-    world = World()
+    world = FelixNodes()
     world.apply(policies=(DENY_ALL,))
     buffer = world.net.kernels[0].trace_arm(TraceFilter.icmp(7, 9, token=b"T" * 16))
     sock = world.client.sockets.ping_open()
@@ -192,7 +192,7 @@ def test_a_drop_names_the_chain_the_rule_and_the_policies() -> None:
 
 
 def test_a_rule_that_denies_is_named_by_its_policy() -> None:
-    world = World()
+    world = FelixNodes()
     deny = PolicyRule("Deny", source=EntityRule(selector=parse_selector("app == 'client'")))
     world.apply(policies=(policy("no-clients", "app == 'web'", ("Ingress",), ingress=(deny,)),))
     buffer = world.net.kernels[0].trace_arm(TraceFilter.icmp(7, 9, token=b"T" * 16))
@@ -204,7 +204,7 @@ def test_a_rule_that_denies_is_named_by_its_policy() -> None:
 
 
 def test_a_workload_cannot_spoof_an_address_or_send_tunnel_packets() -> None:
-    world = World()
+    world = FelixNodes()
     world.client.addr_add("eth0", parse_ip("192.168.0.9"), 32)
     dst = parse_ip("192.168.0.2")
     body = udp.Udp(1, 2, b"x").emit(parse_ip("192.168.0.9"), dst)
@@ -217,7 +217,7 @@ def test_a_workload_cannot_spoof_an_address_or_send_tunnel_packets() -> None:
 
 @pytest.mark.slow
 def test_pods_leave_the_pools_with_the_nodes_address() -> None:
-    world = World()
+    world = FelixNodes()
     world.net.ping(world.client, "172.17.4.202")
     (connection,) = [
         c for c in world.root.netfilter.conntrack
@@ -227,7 +227,7 @@ def test_pods_leave_the_pools_with_the_nodes_address() -> None:
 
 
 def test_a_node_reaches_a_remote_service_endpoint_with_its_tunnel_address() -> None:
-    world = World()
+    world = FelixNodes()
     world.bird()
     world.root.netfilter.restore(
         "*nat\n-A OUTPUT -d 10.96.0.1/32 -j DNAT --to-destination 192.168.0.67\nCOMMIT\n"
@@ -238,13 +238,13 @@ def test_a_node_reaches_a_remote_service_endpoint_with_its_tunnel_address() -> N
     assert format_ip(int.from_bytes(seen[0][12:16], "big")) == "192.168.0.0"
 
 
-def targets(world: World, chain: str) -> list[str]:
+def targets(world: FelixNodes, chain: str) -> list[str]:
     lines = [line for line in world.saved().splitlines() if line.startswith(f"-A {chain} ")]
     return [line.rpartition("-j ")[2] for line in lines]
 
 
 def test_kube_proxy_rules_are_kept_and_felix_rules_come_first_and_last() -> None:
-    world = World()
+    world = FelixNodes()
     world.root.netfilter.restore(KUBE_PROXY)
     mark = "MARK --set-xmark 0x10000/0x10000"
     assert targets(world, "FORWARD") == ["cali-FORWARD", "ACCEPT", mark, "KUBE-FORWARD"]
@@ -257,13 +257,13 @@ def test_kube_proxy_rules_are_kept_and_felix_rules_come_first_and_last() -> None
     assert targets(world, "PREROUTING")[-1] == "KUBE-SERVICES"
 
 
-def identities(world: World) -> list[int]:
+def identities(world: FelixNodes) -> list[int]:
     tables = world.root.netfilter.tables.values()
     return [id(rule) for t in tables for chain in t.chains.values() for rule in chain.rules]
 
 
 def test_broken_state_is_repaired_and_correct_state_is_untouched() -> None:
-    world = World()
+    world = FelixNodes()
     before = world.saved()
     world.apply()
     rules = identities(world)
@@ -279,7 +279,7 @@ def test_broken_state_is_repaired_and_correct_state_is_untouched() -> None:
 
 
 def test_unused_chains_and_sets_are_removed() -> None:
-    world = World()
+    world = FelixNodes()
     allow = PolicyRule("Allow", source=EntityRule(selector=parse_selector("app == 'client'")))
     before = world.saved()
     sets = {each.name for each in world.root.netfilter.sets}
@@ -292,7 +292,7 @@ def test_unused_chains_and_sets_are_removed() -> None:
 
 
 def test_removing_a_workload_removes_its_routes_and_connections() -> None:
-    world = World()
+    world = FelixNodes()
     world.net.ping(world.client, "192.168.0.2")
     assert len(list(world.root.netfilter.conntrack)) > 0
     world.apply(endpoints=world.state.endpoints[:1])
@@ -307,7 +307,7 @@ def test_removing_a_workload_removes_its_routes_and_connections() -> None:
 
 
 def test_a_device_that_is_not_there_yet_is_waited_for() -> None:
-    world = World()
+    world = FelixNodes()
     late = (*world.state.endpoints, world.endpoint("late", 0, 7, {}))
     assert not world.planes[0].apply(compute(replace(world.state, endpoints=late)))
     world.net.pod(0, 7)
@@ -319,7 +319,7 @@ def test_a_device_that_is_not_there_yet_is_waited_for() -> None:
 
 class TestVxlan:
     def test_every_block_is_routed_to_its_node(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         assert world.net.ping(world.client, "192.168.0.67").ttl == 62
         text = render_ip_route(world.root.routes())
         assert "192.168.0.64/26 via 192.168.0.64 dev vxlan.calico proto 80 onlink \n" in text
@@ -333,20 +333,20 @@ class TestVxlan:
         assert format_mac(vtep_mac("kube-1")) == "66:29:4b:8e:c4:09"
 
     def test_within_a_subnet_cross_subnet_needs_no_tunnel(self) -> None:
-        world = World(mode="vxlanCrossSubnet")
+        world = FelixNodes(mode="vxlanCrossSubnet")
         text = render_ip_route(world.root.routes())
         assert "192.168.0.64/26 via 172.17.4.202 dev eth0 proto 80 onlink \n" in text
         assert world.net.ping(world.client, "192.168.0.67").ttl == 62
 
     def test_a_borrowed_address_is_routed_to_its_holder(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         mine = Block(world.net.subnet(0), "kube-0", ((parse_ip("192.168.0.40"), "kube-1"),))
         world.apply(blocks=(mine, world.state.blocks[1]))
         text = render_ip_route(world.root.routes())
         assert "192.168.0.40 via 192.168.0.64 dev vxlan.calico proto 80 onlink \n" in text
 
     def test_vxlan_entries_follow_changed_and_removed_nodes(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
 
         def entries() -> list[tuple[str, str, str]]:
             root = world.root
@@ -367,7 +367,7 @@ class TestVxlan:
         assert entries() == []
 
     def test_the_tunnel_follows_its_settings(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         here, there = world.state.nodes
         settings = replace(world.state.settings, vxlan_mtu=1400)
         moved = replace(here, vxlan_address=parse_ip("192.168.0.9"))
@@ -378,7 +378,7 @@ class TestVxlan:
 
     @pytest.mark.parametrize("vtep", ["own", "127.0.0.1"])
     def test_a_node_with_an_invalid_address_does_not_affect_others(self, vtep: str) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         own, far = world.net.subnet(0).network, Prefix.parse("192.168.99.0/26")
         later = Prefix.parse("192.168.101.0/26")
         address = own if vtep == "own" else parse_ip(vtep)
@@ -403,14 +403,14 @@ class TestVxlan:
         assert plane.rejected == ()
 
     def test_a_pool_without_vxlan_leaves_nothing_of_it(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         world.apply(pools=(Pool(Prefix.parse("192.168.0.0/16")),))
         assert "vxlan.calico" not in world.root.devices
         assert [r for r in world.root.routes() if r.protocol == "80"] == []
         assert "cali40all-vxlan-net" not in [each.name for each in world.root.netfilter.sets]
 
     def test_vxlan_of_other_hosts_is_dropped(self) -> None:
-        world = World(mode="vxlanAlways")
+        world = FelixNodes(mode="vxlanAlways")
         src, dst = parse_ip("172.17.4.99"), parse_ip("172.17.4.201")
         body = udp.Udp(1, 4789, bytes(60)).emit(src, dst)
         world.root.device("eth0").receive_carrier(ipv4.build(src, dst, 17, body), 0)

@@ -14,7 +14,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import namespace_prof
 from podwire.agents.calico.resources.kinds import new_resource, resource_key
 from podwire.agents.calico.store.datastore import KVPair
 from tests.support.networks.calico_far_pods import POLICIES, pod, sets_of
-from tests.support.networks.calico_policy_world import World
+from tests.support.networks.calico_policy_world import PolicyNode
 from tests.support.operations import executed_lines
 
 Object = dict[str, Any]
@@ -24,7 +24,7 @@ class Node:
     """felix's parts as its daemon joins them."""
 
     def __init__(self) -> None:
-        self.world = World()
+        self.world = PolicyNode()
         self.items = self.world.items([])
         self.reader = StateReader("kube-0", self.world.plane.elsewhere)
         self.sync(list(self.items))
@@ -59,7 +59,7 @@ def anything(rng: random.Random) -> Object:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_sets_are_those_of_a_felix_that_reads_everything(seed: int) -> None:
-    rng, node, whole = random.Random(seed), Node(), World()
+    rng, node, whole = random.Random(seed), Node(), PolicyNode()
     node.sync([node.change(each) for each in POLICIES])
     seen: set[str] = set()
     for _ in range(80):

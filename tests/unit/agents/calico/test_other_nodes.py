@@ -23,7 +23,7 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.loop import SimLoop
 from tests.support.networks.calico_far_pods import sets_of
 from tests.support.networks.calico_memory import MemoryDatastore
-from tests.support.networks.calico_policy_world import NODE, World
+from tests.support.networks.calico_policy_world import NODE, PolicyNode
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
@@ -49,8 +49,8 @@ class Cluster:
         self.settle()
         return self._tasks[-1]
 
-    def felix(self) -> tuple[World, asyncio.Task[None]]:
-        world, config = World(), FelixConfig("kube-0", resync_s=1e6)
+    def felix(self) -> tuple[PolicyNode, asyncio.Task[None]]:
+        world, config = PolicyNode(), FelixConfig("kube-0", resync_s=1e6)
         return world, self.start(run_felix(config, self.env, world.kernel, self.store))
 
     def settle(self) -> None:
@@ -89,7 +89,7 @@ def cluster(vxlan: str) -> Iterator[Cluster]:
         yield Cluster(runner, vxlan)
 
 
-def programmed(world: World) -> list[object]:
+def programmed(world: PolicyNode) -> list[object]:
     root = world.root
     return [
         {*root.routes()},

@@ -94,7 +94,7 @@ class SkippingClock(Clock):
         self._skipped_s += seconds
 
 
-class World:
+class ControllerHarness:
     def __init__(
         self, api: FakeApi, client: RestClient, kubelet: FakeKubelet, clock: SkippingClock
     ) -> None:
@@ -140,7 +140,7 @@ class World:
 
 
 @pytest.fixture
-async def world() -> AsyncIterator[World]:
+async def world() -> AsyncIterator[ControllerHarness]:
     clock = SkippingClock()
     env = RoleEnv(clock, random.Random(7))
     async with FakeApi() as api, RestClient(api.config, rng=random.Random(3)) as client:
@@ -164,13 +164,13 @@ async def world() -> AsyncIterator[World]:
                     group.create_task(run_scheduler(SchedulerConfig(api.config), env)),
                     group.create_task(kubelet.run()),
                 ]
-                yield World(api, client, kubelet, clock)
+                yield ControllerHarness(api, client, kubelet, clock)
                 for task in tasks:
                     task.cancel()
 
 
 @pytest.mark.slow
-async def test_a_deployment_becomes_running_pods_one_on_each_node(world: World) -> None:
+async def test_a_deployment_becomes_running_pods_one_on_each_node(world: ControllerHarness) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     await until(lambda: world.status("web").get("availableReplicas") == 3, "3 available")
     nodes = Counter(pod["spec"]["nodeName"] for pod in world.running("web"))
@@ -192,7 +192,9 @@ async def test_a_deployment_becomes_running_pods_one_on_each_node(world: World) 
     )
 
 
-async def test_a_replication_controller_has_as_many_pods_as_it_asks_for(world: World) -> None:
+async def test_a_replication_controller_has_as_many_pods_as_it_asks_for(
+    world: ControllerHarness,
+) -> None:
     labels = {"app": "old"}
     spec = {"replicas": 2, "selector": labels, "template": deployment("old", 1)["spec"]["template"]}
     metadata = {"name": "old", "namespace": "default"}
@@ -203,7 +205,9 @@ async def test_a_replication_controller_has_as_many_pods_as_it_asks_for(world: W
 
 
 @pytest.mark.slow
-async def test_a_new_template_rolls_out_and_the_old_set_stays_for_undo(world: World) -> None:
+async def test_a_new_template_rolls_out_and_the_old_set_stays_for_undo(
+    world: ControllerHarness,
+) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 4))
     await until(lambda: world.status("web").get("availableReplicas") == 4, "4 available")
     await world.client.patch(
@@ -231,7 +235,7 @@ async def test_a_new_template_rolls_out_and_the_old_set_stays_for_undo(world: Wo
 
 
 @pytest.mark.slow
-async def test_a_service_gets_endpoints_that_follow_scaling(world: World) -> None:
+async def test_a_service_gets_endpoints_that_follow_scaling(world: ControllerHarness) -> None:
     service = {
         "apiVersion": "v1",
         "kind": "Service",
@@ -267,7 +271,7 @@ async def test_a_service_gets_endpoints_that_follow_scaling(world: World) -> Non
 
 
 @pytest.mark.slow
-async def test_killed_pods_are_replaced_without_creating_too_many(world: World) -> None:
+async def test_killed_pods_are_replaced_without_creating_too_many(world: ControllerHarness) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 5))
     most = 0
     rng = random.Random(5)
@@ -282,7 +286,9 @@ async def test_killed_pods_are_replaced_without_creating_too_many(world: World) 
 
 
 @pytest.mark.slow
-async def test_an_unschedulable_pod_reports_why_and_runs_once_it_fits(world: World) -> None:
+async def test_an_unschedulable_pod_reports_why_and_runs_once_it_fits(
+    world: ControllerHarness,
+) -> None:
     for number in range(3):
         await world.client.patch(NODES, "", f"node-{number}", {"spec": {"unschedulable": True}})
     await world.client.create(DEPLOYMENTS, deployment("web", 1))
@@ -297,7 +303,7 @@ async def test_an_unschedulable_pod_reports_why_and_runs_once_it_fits(world: Wor
 
 
 @pytest.mark.slow
-async def test_deleting_a_deployment_deletes_its_sets_and_pods(world: World) -> None:
+async def test_deleting_a_deployment_deletes_its_sets_and_pods(world: ControllerHarness) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     await until(lambda: world.status("web").get("availableReplicas") == 3, "3 available")
     await world.client.delete(DEPLOYMENTS, "default", "web", propagation_policy="Background")
@@ -307,7 +313,9 @@ async def test_deleting_a_deployment_deletes_its_sets_and_pods(world: World) -> 
 
 
 @pytest.mark.slow
-async def test_foreground_deletion_keeps_the_owner_until_its_pods_are_gone(world: World) -> None:
+async def test_foreground_deletion_keeps_the_owner_until_its_pods_are_gone(
+    world: ControllerHarness,
+) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 2))
     await until(lambda: world.status("web").get("availableReplicas") == 2, "2 available")
     await world.client.delete(DEPLOYMENTS, "default", "web", propagation_policy="Foreground")
@@ -317,7 +325,9 @@ async def test_foreground_deletion_keeps_the_owner_until_its_pods_are_gone(world
 
 
 @pytest.mark.slow
-async def test_a_namespace_gets_its_defaults_and_is_emptied_before_deletion(world: World) -> None:
+async def test_a_namespace_gets_its_defaults_and_is_emptied_before_deletion(
+    world: ControllerHarness,
+) -> None:
     namespace = {"metadata": {"name": "shop"}, "spec": {"finalizers": ["kubernetes"]}}
     await world.client.create(NAMESPACES, namespace)
     await until(lambda: len(world.api.objects(CONFIGMAPS)) == 1, "kube-root-ca.crt")
@@ -334,7 +344,7 @@ async def test_a_namespace_gets_its_defaults_and_is_emptied_before_deletion(worl
 
 
 @pytest.mark.slow
-async def test_pods_leave_a_silent_node_after_their_toleration(world: World) -> None:
+async def test_pods_leave_a_silent_node_after_their_toleration(world: ControllerHarness) -> None:
     web = deployment("web", 3)
     web["spec"]["template"]["spec"]["tolerations"] = [
         {
@@ -380,7 +390,7 @@ async def test_pods_leave_a_silent_node_after_their_toleration(world: World) -> 
 
 @pytest.mark.slow
 async def test_a_returning_kubelet_reports_its_pods_before_its_node_is_ready(
-    world: World,
+    world: ControllerHarness,
 ) -> None:
     web = deployment("web", 3)
     web["spec"]["template"]["spec"]["tolerations"] = [{"operator": "Exists"}]
@@ -403,7 +413,7 @@ async def test_a_returning_kubelet_reports_its_pods_before_its_node_is_ready(
 
 
 @pytest.mark.slow
-async def test_a_daemon_set_follows_the_nodes_and_its_template(world: World) -> None:
+async def test_a_daemon_set_follows_the_nodes_and_its_template(world: ControllerHarness) -> None:
     ds = deployment("agent", 0)
     spec = {k: ds["spec"][k] for k in ("selector", "template")}
     spec["updateStrategy"] = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}
@@ -430,7 +440,7 @@ async def test_a_daemon_set_follows_the_nodes_and_its_template(world: World) -> 
 
 
 @pytest.mark.slow
-async def test_a_rejected_pod_is_reported_and_eventually_created(world: World) -> None:
+async def test_a_rejected_pod_is_reported_and_eventually_created(world: ControllerHarness) -> None:
     world.api.refuse(PODS, 403, "Forbidden", times=2)
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     await until(lambda: world.status("web").get("availableReplicas") == 3, "3 available")
@@ -450,7 +460,7 @@ async def test_a_rejected_pod_is_reported_and_eventually_created(world: World) -
 
 
 @pytest.mark.slow
-async def test_controllers_resume_after_an_api_server_outage(world: World) -> None:
+async def test_controllers_resume_after_an_api_server_outage(world: ControllerHarness) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 2))
     await until(lambda: world.status("web").get("availableReplicas") == 2, "2 available")
     await world.api.stop()

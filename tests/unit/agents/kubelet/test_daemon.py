@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-from tests.support.cluster.kubelet_world import NGINX, SUBNET_ENV, FakeApi, World, node
+from tests.support.cluster.kubelet_world import NGINX, SUBNET_ENV, FakeApi, KubeletHarness, node
 
 
 async def test_a_pod_runs_and_answers_at_its_address(tmp_path: Path) -> None:
@@ -209,7 +209,7 @@ async def test_an_unknown_image_backs_off(tmp_path: Path) -> None:
         await world.api.until(lambda: "BackOff" in world.reasons("bad"))
 
 
-def set_image(world: World, name: str, image: str) -> None:
+def set_image(world: KubeletHarness, name: str, image: str) -> None:
     """What ``kubectl set image pod/…`` does."""
     obj = json.loads(json.dumps(world.pod(name)))
     obj["spec"]["containers"][0]["image"] = image
@@ -378,7 +378,7 @@ async def test_logs_are_read_truncated_and_followed(tmp_path: Path) -> None:
 
 
 async def execute(
-    world: World,
+    world: KubeletHarness,
     pod: str,
     *command: str,
     stdin: bytes | None = None,
@@ -423,7 +423,7 @@ async def test_exec_uses_the_channel_protocol(tmp_path: Path) -> None:
         assert len(out) == 612
 
 
-async def attach(world: World, pod: str, stdin: bytes) -> bytes:
+async def attach(world: KubeletHarness, pod: str, stdin: bytes) -> bytes:
     """Send all input and EOF; return the first response."""
     params = dict.fromkeys(("stdin", "stdout"), "true")
     async with (

@@ -5,19 +5,19 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cluster.kubelet_world import NGINX, World, node
+from tests.support.cluster.kubelet_world import NGINX, KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 
-def debug(world: World, pod: str, *containers: dict[str, Any]) -> None:
+def debug(world: KubeletHarness, pod: str, *containers: dict[str, Any]) -> None:
     obj = json.loads(json.dumps(world.pod(pod)))
     obj["spec"]["ephemeralContainers"] = list(containers)
     world.api.put(f"/api/v1/namespaces/default/pods/{pod}", obj)
 
 
-def states(world: World, pod: str) -> dict[str, str]:
+def states(world: KubeletHarness, pod: str) -> dict[str, str]:
     found = world.status(pod).get("ephemeralContainerStatuses", ())
     return {each["name"]: next(iter(each["state"])) for each in found}
 

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.termination import Ending, Steps, next_steps, stop_order
-from tests.support.cluster.kubelet_world import NGINX, World, node
+from tests.support.cluster.kubelet_world import NGINX, KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -95,7 +95,7 @@ def log_of(root: Path, pod: str) -> str:
     return log.read_text()
 
 
-def waiting(world: World) -> dict[str, Any]:
+def waiting(world: KubeletHarness) -> dict[str, Any]:
     found: dict[str, Any] = world.container("a").get("state", {}).get("waiting") or {}
     return found
 

@@ -8,7 +8,7 @@ from podwire.agents.kubelet.core.actions import compute_actions
 from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.emulator.userland.shell.http import Exchange
-from tests.support.cluster.kubelet_world import NGINX, World, node
+from tests.support.cluster.kubelet_world import NGINX, KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,7 +18,7 @@ def with_port(**port: Any) -> dict[str, Any]:
     return {**NGINX, "ports": [{"containerPort": 80, **port}]}
 
 
-async def status_of(world: World, ip: str, port: int) -> int:
+async def status_of(world: KubeletHarness, ip: str, port: int) -> int:
     async with Exchange(world.network, ip, port) as exchange:
         await exchange.connect()
         await exchange.send("GET", "/", [("Host", ip), ("Connection", "close")])

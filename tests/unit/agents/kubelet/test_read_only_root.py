@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cluster.kubelet_world import World, node
+from tests.support.cluster.kubelet_world import KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 PROTECTED = {"securityContext": {"readOnlyRootFilesystem": True}}
 
 
-async def log_of(world: World, pod: str) -> str:
+async def log_of(world: KubeletHarness, pod: str) -> str:
     await world.api.until(lambda: world.status(pod).get("phase") in ("Failed", "Succeeded"))
     (log,) = world.root.glob(f"var/log/pods/default_{pod}_*/c/0.log")
     return log.read_text()

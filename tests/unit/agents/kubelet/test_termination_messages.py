@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.messages import termination_message
-from tests.support.cluster.kubelet_world import World, node
+from tests.support.cluster.kubelet_world import KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def message_of(world: World, pod: str) -> str | None:
+async def message_of(world: KubeletHarness, pod: str) -> str | None:
     await world.api.until(lambda: world.status(pod).get("phase") in ("Failed", "Succeeded"))
     message: str | None = world.status(pod)["containerStatuses"][0]["state"]["terminated"].get(
         "message"

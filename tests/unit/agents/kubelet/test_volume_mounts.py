@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.kubelet.core.environment import ContainerConfigError, mount_path_in
-from tests.support.cluster.kubelet_world import World, node
+from tests.support.cluster.kubelet_world import KubeletHarness, node
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -142,7 +142,7 @@ async def test_a_pod_fails_at_its_deadline(tmp_path: Path) -> None:
         assert world.status("p")["phase"] == "Failed"
 
 
-async def output_of(world: World, pod: str) -> list[str]:
+async def output_of(world: KubeletHarness, pod: str) -> list[str]:
     await world.api.until(lambda: world.status(pod).get("phase") in ("Failed", "Succeeded"))
     (log,) = world.root.glob(f"var/log/pods/default_{pod}_*/c/0.log")
     return [line.split(" ", 3)[3] for line in log.read_text().splitlines()]

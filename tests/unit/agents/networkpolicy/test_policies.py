@@ -33,7 +33,7 @@ PODS = [
 ADDRESSES = {pod.name: pod.ip for pod in PODS} | {"node": "10.32.0.1", "world": "192.0.2.1"}
 
 
-class World:
+class BridgedNode:
     """A node with the bridge ``weave``; everything else is behind its ports."""
 
     def __init__(self, version: int) -> None:
@@ -113,11 +113,11 @@ class World:
 
 
 @pytest.fixture(scope="module", params=[4, 6])
-def world(request: pytest.FixtureRequest) -> World:
-    return World(request.param)
+def world(request: pytest.FixtureRequest) -> BridgedNode:
+    return BridgedNode(request.param)
 
 
-def test_without_policies_everything_passes(world: World) -> None:
+def test_without_policies_everything_passes(world: BridgedNode) -> None:
     world.apply()
     places = [*world.places]
     assert all(
@@ -132,7 +132,7 @@ ANY_POD: dict[str, Any] = {}
 WEB = {"matchLabels": {"app": "web"}}
 
 
-def test_a_selected_pod_gets_nothing_by_default(world: World) -> None:
+def test_a_selected_pod_gets_nothing_by_default(world: BridgedNode) -> None:
     world.apply({"podSelector": WEB, "policyTypes": ["Ingress"]})
     assert not any(world.passes(one, "web") for one in ("api", "vault", "far", "world"))
     # The kubelet's probes come from the node.
@@ -141,7 +141,7 @@ def test_a_selected_pod_gets_nothing_by_default(world: World) -> None:
     assert world.passes("vault", "api")
 
 
-def test_pods_of_other_nodes_are_left_to_them(world: World) -> None:
+def test_pods_of_other_nodes_are_left_to_them(world: BridgedNode) -> None:
     policy = {"in": "bank", "podSelector": ANY_POD, "policyTypes": ["Ingress"]}
     world.apply(policy)
     assert world.passes("web", "far")
@@ -168,7 +168,7 @@ def test_pods_of_other_nodes_are_left_to_them(world: World) -> None:
         ({"ipBlock": {"cidr": "0.0.0.0/0"}}, {"api", "vault", "far", "world"}),
     ],
 )
-def test_peers(world: World, peer: dict[str, Any], allowed: set[str]) -> None:
+def test_peers(world: BridgedNode, peer: dict[str, Any], allowed: set[str]) -> None:
     world.apply({"podSelector": WEB, "policyTypes": ["Ingress"], "ingress": [{"from": [peer]}]})
     assert {one for one in ("api", "vault", "far", "world") if world.passes(one, "web")} == allowed
 
@@ -184,13 +184,15 @@ def test_peers(world: World, peer: dict[str, Any], allowed: set[str]) -> None:
         ([], {(80, "tcp"), (90, "tcp"), (53, "udp")}),
     ],
 )
-def test_ports(world: World, ports: list[dict[str, Any]], allowed: set[tuple[int, str]]) -> None:
+def test_ports(
+    world: BridgedNode, ports: list[dict[str, Any]], allowed: set[tuple[int, str]]
+) -> None:
     world.apply({"podSelector": WEB, "policyTypes": ["Ingress"], "ingress": [{"ports": ports}]})
     tried = ((80, "tcp"), (90, "tcp"), (53, "udp"))
     assert {each for each in tried if world.passes("api", "web", *each)} == allowed
 
 
-def test_egress(world: World) -> None:
+def test_egress(world: BridgedNode) -> None:
     rule = {"to": [{"podSelector": {"matchLabels": {"app": "api"}}}], "ports": [{"port": "http"}]}
     world.apply({"podSelector": WEB, "policyTypes": ["Egress"], "egress": [rule]})
     assert world.passes("web", "api", 8080)
@@ -201,7 +203,7 @@ def test_egress(world: World) -> None:
     assert world.passes("vault", "web")
 
 
-def test_both_directions_have_to_agree(world: World) -> None:
+def test_both_directions_have_to_agree(world: BridgedNode) -> None:
     allow_all: dict[str, Any] = {"podSelector": WEB, "policyTypes": ["Egress"], "egress": [{}]}
     deny = {"podSelector": {"matchLabels": {"app": "api"}}, "policyTypes": ["Ingress"]}
     world.apply(allow_all, deny)
@@ -209,20 +211,20 @@ def test_both_directions_have_to_agree(world: World) -> None:
     assert world.passes("web", "vault")
 
 
-def test_rules_of_others_stay_behind_ours(world: World) -> None:
+def test_rules_of_others_stay_behind_ours(world: BridgedNode) -> None:
     world.kernel.root.netfilter.of(world.version).restore("*filter\n-I FORWARD -j ACCEPT\nCOMMIT\n")
     world.apply({"podSelector": WEB, "policyTypes": ["Ingress"]})
     assert not world.passes("api", "web")
 
 
-def test_sets_that_no_rule_needs_are_removed(world: World) -> None:
+def test_sets_that_no_rule_needs_are_removed(world: BridgedNode) -> None:
     world.apply()
     names = {each.name for each in world.kernel.root.netfilter.sets}
     prefix = "weave" if world.version == 4 else "weave6"
     assert names == {f"{prefix}-isolated-ingress", f"{prefix}-isolated-egress"}
 
 
-def test_a_block_of_the_other_version_allows_nothing_and_breaks_nothing(world: World) -> None:
+def test_a_block_of_the_other_version_allows_nothing_and_breaks_nothing(world: BridgedNode) -> None:
     block = {"cidr": "::/0" if world.version == 4 else "0.0.0.0/0"}
     peers = [{"ipBlock": block}, {"podSelector": {"matchLabels": {"app": "api"}}}]
     world.apply({"podSelector": {}, "ingress": [{"from": peers}]}, translated=False)
@@ -230,7 +232,7 @@ def test_a_block_of_the_other_version_allows_nothing_and_breaks_nothing(world: W
     assert not world.passes("vault", "web")
 
 
-def test_long_selectors_that_differ_only_at_the_end_stay_apart(world: World) -> None:
+def test_long_selectors_that_differ_only_at_the_end_stay_apart(world: BridgedNode) -> None:
     def selector(app: str) -> dict[str, Any]:
         common = {"key": "tier", "operator": "NotIn", "values": [str(n) * 60 for n in range(5)]}
         return {"matchExpressions": [common, {"key": "app", "operator": "In", "values": [app]}]}

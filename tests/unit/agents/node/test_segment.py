@@ -21,7 +21,7 @@ NODE, NEIGHBOUR, FAR, GATEWAY, API_SERVER = (
 GATEWAY_MAC, PEER_MAC = b"\x02\0\0\0\0\1", b"\x02\0\0\0\0\2"
 
 
-class World:
+class NodeOnSegment:
     """One node, its gateway, a neighbour and a node of another subnet."""
 
     def __init__(self) -> None:
@@ -63,14 +63,14 @@ class World:
 
 
 def test_a_neighbour_of_the_same_subnet_gets_packets_as_they_are() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(NEIGHBOUR)
     (item,) = world.leaves()
     assert (item.dst_ip, item.kind, item.payload[8]) == (NEIGHBOUR, "carrier", 64)
 
 
 def test_a_node_of_another_subnet_is_one_hop_behind_the_gateway() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(FAR)
     (item,) = world.leaves()
     assert (item.dst_ip, item.kind, item.payload[8]) == (FAR, "carrier", 63)
@@ -78,7 +78,7 @@ def test_a_node_of_another_subnet_is_one_hop_behind_the_gateway() -> None:
 
 
 def test_vxlan_behind_the_gateway_stays_vxlan() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(FAR, port=8472, payload=b"v" * 60)
     (item,) = world.leaves()
     assert item == Egress(FAR, "vxlan", b"v" * 60, 0, 5353)
@@ -86,7 +86,7 @@ def test_vxlan_behind_the_gateway_stays_vxlan() -> None:
 
 @pytest.mark.parametrize("fragment", [ipv4.MF, 3])
 def test_a_fragment_behind_the_gateway_is_a_packet_whatever_its_first_bytes(fragment: int) -> None:
-    world = World()
+    world = NodeOnSegment()
     datagram = udp.Udp(5353, 8472, b"v" * 56).emit(NODE, FAR)
     whole = ipv4.build(NODE, FAR, UDP, datagram, frag=fragment)
     world.eth0.egress.append(Egress(GATEWAY, "carrier", whole, 0))
@@ -96,7 +96,7 @@ def test_a_fragment_behind_the_gateway_is_a_packet_whatever_its_first_bytes(frag
 
 
 def test_every_packet_of_a_batch_is_forwarded() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(FAR)
     (one,) = world.segment.egress
     whole = ipv4.build(NODE, FAR, UDP, udp.Udp(1, 2, b"x").emit(NODE, FAR))
@@ -110,13 +110,13 @@ def test_every_packet_of_a_batch_is_forwarded() -> None:
 
 @pytest.mark.parametrize("dst", ["10.10.95.1", "8.8.8.8"])
 def test_packets_for_no_node_are_delivered_to_the_gateway(dst: str) -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(parse_ip(dst))
     assert world.leaves() == []
 
 
 def test_the_gateway_answers_packets_whose_ttl_expires() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.gateway.root.sysctl["net.ipv4.ip_forward"] = 1
     world.gateway.root.link_add("wan", "dummy")
     world.gateway.root.link_set("wan", up=True)
@@ -132,14 +132,14 @@ def test_the_gateway_answers_packets_whose_ttl_expires() -> None:
 
 
 def test_a_removed_node_is_no_longer_reached() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.segment.peer_del(FAR)
     world.send(FAR)
     assert world.leaves() == []
 
 
 def test_a_server_on_a_node_has_only_its_own_port_there() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
     syn = tcp.Tcp(40000, 6443, 1, 0, tcp.SYN, 1000).emit(NODE, NEIGHBOUR)
     world.kernel.root.output(ipv4.build(NODE, NEIGHBOUR, TCP, syn))
@@ -167,7 +167,7 @@ def test_a_server_on_a_node_has_only_its_own_port_there() -> None:
 def test_a_server_on_a_node_gets_the_icmp_errors_about_its_segments(
     kind: int, proto: int, port: int, length: int, is_for_server: bool
 ) -> None:
-    world = World()
+    world = NodeOnSegment()
     world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
     segment = tcp.Tcp(port, 40000, 1, 0, tcp.ACK, 1000).emit(NEIGHBOUR, NODE)
     quoted = ipv4.build(NEIGHBOUR, NODE, proto, segment)[:length]
@@ -177,7 +177,7 @@ def test_a_server_on_a_node_gets_the_icmp_errors_about_its_segments(
 
 
 def test_a_server_stays_reachable_when_its_machine_is_removed() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
     world.segment.peer_del(NEIGHBOUR)
     world.send(NEIGHBOUR)
@@ -186,7 +186,7 @@ def test_a_server_stays_reachable_when_its_machine_is_removed() -> None:
 
 @pytest.mark.parametrize("peer", ["node", "server", "real VXLAN endpoint"])
 def test_the_switch_replies_to_arp_only_for_peers_that_cannot(peer: str) -> None:
-    world = World()
+    world = NodeOnSegment()
     root = world.kernel.root
     world.eth0.table.all_send_frames = peer != "real VXLAN endpoint"
     if peer == "server":
@@ -200,7 +200,7 @@ def test_the_switch_replies_to_arp_only_for_peers_that_cannot(peer: str) -> None
 
 
 def test_the_gateway_replies_to_arp_and_routes_after_a_mac_change() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.kernel.root.link_set("eth0", mac=b"\x02\0\0\0\0\x09")
     world.send(FAR)
     assert world.leaves() == []
@@ -210,7 +210,7 @@ def test_the_gateway_replies_to_arp_and_routes_after_a_mac_change() -> None:
 
 
 def test_a_broadcast_stays_in_the_subnet() -> None:
-    world = World()
+    world = NodeOnSegment()
     world.send(parse_ip("10.10.79.255"))
     (item,) = world.leaves()
     assert item.dst_ip == NEIGHBOUR
@@ -220,7 +220,7 @@ def test_a_broadcast_stays_in_the_subnet() -> None:
 
 @pytest.mark.parametrize(("sender", "mac"), [(NEIGHBOUR, PEER_MAC), (FAR, GATEWAY_MAC)])
 def test_the_source_mac_is_that_of_the_last_hop(sender: int, mac: bytes) -> None:
-    world = World()
+    world = NodeOnSegment()
     frames: list[bytes] = []
     world.eth0.taps = (lambda frame, outbound: outbound or frames.append(frame),)
     pod = parse_ip("10.2.0.5")
@@ -231,7 +231,7 @@ def test_the_source_mac_is_that_of_the_last_hop(sender: int, mac: bytes) -> None
 
 
 def test_the_gateway_forwards_a_second_address_to_the_node_that_announced_it() -> None:
-    world, second = World(), parse_ip("10.10.95.250")
+    world, second = NodeOnSegment(), parse_ip("10.10.95.250")
     nics = {}
     for ip in (FAR, FAR + 1):
         nic = nics[ip] = world._nic(Kernel("far", clock=lambda: 0, rng=random.Random(3)), ip, None)

@@ -47,7 +47,7 @@ ONE_PER_NODE: dict[str, Object] = {
 }
 
 
-class World:
+class SchedulerHarness:
     """An API server with a scheduler; the test acts as the provisioner."""
 
     def __init__(self, api: FakeApi) -> None:
@@ -101,9 +101,9 @@ class World:
 
 
 @pytest.fixture
-async def world() -> AsyncIterator[World]:
+async def world() -> AsyncIterator[SchedulerHarness]:
     async with FakeApi() as api:
-        made = World(api)
+        made = SchedulerHarness(api)
         yield made
         assert made.task is not None
         made.task.cancel()
@@ -113,7 +113,7 @@ async def world() -> AsyncIterator[World]:
 
 @pytest.mark.parametrize("rule", ONE_PER_NODE)
 async def test_pods_that_start_together_get_volumes_on_different_nodes(
-    world: World, rule: str
+    world: SchedulerHarness, rule: str
 ) -> None:
     names = [f"db-{number}" for number in range(5)]
     for name in names:
@@ -127,7 +127,7 @@ async def test_pods_that_start_together_get_volumes_on_different_nodes(
     await until(lambda: all(world.node_of(name) == world.selected(name) for name in names))
 
 
-async def test_affinity_follows_a_pod_that_waits_for_its_volume(world: World) -> None:
+async def test_affinity_follows_a_pod_that_waits_for_its_volume(world: SchedulerHarness) -> None:
     world.add_pod("db", "data")
     world.start("abcde")
     await until(lambda: world.selected("data"))
@@ -136,7 +136,7 @@ async def test_affinity_follows_a_pod_that_waits_for_its_volume(world: World) ->
 
 
 async def test_a_pod_that_waits_for_affinity_follows_when_its_partner_is_bound(
-    world: World,
+    world: SchedulerHarness,
 ) -> None:
     world.add_pod("web", app="web", affinity={"podAffinity": REQUIRED})
     world.start("abc")
@@ -146,7 +146,7 @@ async def test_a_pod_that_waits_for_affinity_follows_when_its_partner_is_bound(
     assert world.node_of("web") == world.node_of("db")
 
 
-async def test_pods_that_share_a_claim_agree_on_its_node(world: World) -> None:
+async def test_pods_that_share_a_claim_agree_on_its_node(world: SchedulerHarness) -> None:
     names = [f"db-{number}" for number in range(4)]
     for name in names:
         world.add_pod(name, "data")
@@ -158,7 +158,9 @@ async def test_pods_that_share_a_claim_agree_on_its_node(world: World) -> None:
 
 
 @pytest.mark.parametrize("end", ["pod deleted", "pod terminating", "claim deleted", "elsewhere"])
-async def test_the_node_is_released_when_the_volume_will_not_come(world: World, end: str) -> None:
+async def test_the_node_is_released_when_the_volume_will_not_come(
+    world: SchedulerHarness, end: str
+) -> None:
     world.add_pod("db", "data", **ONE_PER_NODE["resources"])
     world.start("a")
     await until(lambda: world.selected("data"))
@@ -180,7 +182,7 @@ async def test_the_node_is_released_when_the_volume_will_not_come(world: World, 
     ]
 
 
-async def test_a_pod_is_scheduled_again_when_provisioning_fails(world: World) -> None:
+async def test_a_pod_is_scheduled_again_when_provisioning_fails(world: SchedulerHarness) -> None:
     world.add_pod("db", "data")
     world.start("ab")
     await until(lambda: world.selected("data"))
@@ -197,7 +199,7 @@ async def test_a_pod_is_scheduled_again_when_provisioning_fails(world: World) ->
 
 
 async def test_waiting_for_a_volume_has_a_deadline(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(volumes, "BIND_TIMEOUT_S", 0.05)
     world.add_pod("db", "data")
@@ -206,7 +208,7 @@ async def test_waiting_for_a_volume_has_a_deadline(
 
 
 async def test_existing_volumes_decide_the_nodes_of_a_class_without_provisioner(
-    world: World,
+    world: SchedulerHarness,
 ) -> None:
     def claimed() -> dict[str, str]:
         found = world.api.objects(PERSISTENTVOLUMES)

@@ -25,7 +25,7 @@ from podwire.emulator.net.stack.kernel import Kernel
 A4, A6, B4, B6 = "10.0.1.2", "fd00:1::2", "10.0.2.2", "fd00:2::2"
 
 
-class World:
+class RoutedNamespaces:
     """The namespaces ``a`` and ``b``, whose router is the root namespace."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class World:
 
 @pytest.fixture
 async def world():
-    made = World()
+    made = RoutedNamespaces()
     yield made
     made.driver.stop()
 
@@ -100,7 +100,7 @@ class Datagrams(asyncio.DatagramProtocol):
     ],
 )
 async def test_a_listener_accepts_its_families(
-    world: World, host: str | None, bindv6only: int, over_ipv4: str, over_ipv6: str
+    world: RoutedNamespaces, host: str | None, bindv6only: int, over_ipv4: str, over_ipv6: str
 ) -> None:
     world.ns_b.sysctl["net.ipv6.bindv6only"] = bindv6only
     await world.b.start_server(send_peer, host, 80)
@@ -125,7 +125,7 @@ async def test_a_listener_accepts_its_families(
     ],
 )
 async def test_bind_conflicts(
-    world: World, protocol: str, one: str, other: str, conflicts: bool
+    world: RoutedNamespaces, protocol: str, one: str, other: str, conflicts: bool
 ) -> None:
     def bind(text: str, port: int) -> None:
         table = world.ns_b.sockets
@@ -141,7 +141,7 @@ async def test_bind_conflicts(
             bind(second, port)
 
 
-async def test_link_local_addresses_need_and_keep_their_scope(world: World) -> None:
+async def test_link_local_addresses_need_and_keep_their_scope(world: RoutedNamespaces) -> None:
     router = StackNetwork(world.root)
     await router.start_server(send_peer, "::", 80)
     assert await seen_as(world.a, "fe80::1") == "EINVAL"
@@ -161,13 +161,15 @@ async def test_link_local_addresses_need_and_keep_their_scope(world: World) -> N
 @pytest.mark.parametrize(
     ("kind", "error"), [(RouteType.PROHIBIT, "EACCES"), (RouteType.UNREACHABLE, "ENETUNREACH")]
 )
-async def test_icmpv6_errors_fail_a_connection(world: World, kind: RouteType, error: str) -> None:
+async def test_icmpv6_errors_fail_a_connection(
+    world: RoutedNamespaces, kind: RouteType, error: str
+) -> None:
     world.root.route_add(Route(Prefix.parse_any("fd00:9::/64"), type=kind))
     assert await seen_as(world.a, "fd00:9::1") == error
 
 
 @pytest.mark.parametrize("syncookies", [1, 2])
-async def test_tcp_follows_the_path_mtu(world: World, syncookies: int) -> None:
+async def test_tcp_follows_the_path_mtu(world: RoutedNamespaces, syncookies: int) -> None:
     world.ns_b.sysctl["net.ipv4.tcp_syncookies"] = syncookies
     received: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
@@ -187,7 +189,7 @@ async def test_tcp_follows_the_path_mtu(world: World, syncookies: int) -> None:
     assert connection.snd.mss == 1240
 
 
-async def test_udp_fragments_mapped_peers_and_closed_ports(world: World) -> None:
+async def test_udp_fragments_mapped_peers_and_closed_ports(world: RoutedNamespaces) -> None:
     server, received = await world.b.create_datagram_endpoint(Datagrams, ("::", 53))
     for host, seen in ((B4, f"::ffff:{A4}"), (B6, A6)):
         client, replies = await world.a.create_datagram_endpoint(Datagrams, None, (host, 53))
@@ -201,7 +203,7 @@ async def test_udp_fragments_mapped_peers_and_closed_ports(world: World) -> None
     assert isinstance(await replies.queue.get(), ConnectionRefusedError)
 
 
-async def test_ping(world: World) -> None:
+async def test_ping(world: RoutedNamespaces) -> None:
     reply = await world.a.ping(B6, timeout=30)
     assert reply is not None
     assert (reply.ok, reply.answer.ttl) == (True, 63)
@@ -210,7 +212,9 @@ async def test_ping(world: World) -> None:
     assert (expired.ok, format_ip(expired.answer.source)) == (False, "fd00:1::1")
 
 
-async def test_programs_outside_the_cluster_see_the_same_names(world: World, tmp_path) -> None:
+async def test_programs_outside_the_cluster_see_the_same_names(
+    world: RoutedNamespaces, tmp_path
+) -> None:
     sockets = SocketServer()
 
     async def use_socket(call: Any, *streams: Any) -> None:
@@ -237,7 +241,7 @@ async def test_programs_outside_the_cluster_see_the_same_names(world: World, tmp
     await control.close()
 
 
-async def test_the_second_family_starts_while_the_first_is_silent(world: World) -> None:
+async def test_the_second_family_starts_while_the_first_is_silent(world: RoutedNamespaces) -> None:
     await world.b.start_server(send_peer, None, 80)
     world.root.route_add(Route(Prefix.parse_any(B6), type=RouteType.BLACKHOLE))
     reader, writer = await connect_first([B6, B4], lambda ip: world.a.open_connection(ip, 80), 0.01)

@@ -22,7 +22,7 @@ FULL = "nf_conntrack: table full, dropping packet"
 SERVER = Endpoint(parse_ip("10.2.1.3"), 80)
 
 
-class World:
+class TrackingNode:
     """A node that tracks the connections between two pods."""
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class World:
 
 
 def test_a_full_table_drops_new_connections_and_logs_at_a_limited_rate() -> None:
-    world = World()
+    world = TrackingNode()
     old = world.connect()
     world.root.sysctl[settings.MAX] = 3
     world.flood(world.client, 20)
@@ -66,7 +66,7 @@ def test_a_full_table_drops_new_connections_and_logs_at_a_limited_rate() -> None
 
 
 def test_the_limit_of_the_root_namespace_applies_to_pods() -> None:
-    world = World()
+    world = TrackingNode()
     world.client.netfilter.restore(TRACK)
     world.root.sysctl[settings.MAX] = 2
     world.flood(world.client, 5)
@@ -74,7 +74,7 @@ def test_the_limit_of_the_root_namespace_applies_to_pods() -> None:
 
 
 def test_pods_read_the_limit_and_their_own_count() -> None:
-    world = World()
+    world = TrackingNode()
     write_sysctl(world.root, "net.nf_conntrack_max", "77")
     world.connect()
     assert read_sysctl(world.client, settings.MAX) == "77"
@@ -88,7 +88,7 @@ def test_pods_read_the_limit_and_their_own_count() -> None:
 
 
 def test_timeouts_apply_from_the_next_packet() -> None:
-    world = World()
+    world = TrackingNode()
     connection = world.connect()
     world.root.sysctl[settings.TCP_ESTABLISHED_TIMEOUT] = 7
     world.root.sysctl[settings.UDP_TIMEOUT] = 3
@@ -101,7 +101,7 @@ def test_timeouts_apply_from_the_next_packet() -> None:
 
 @pytest.mark.parametrize("loose", [0, 1])
 def test_only_loose_tracking_picks_up_a_forgotten_connection(loose: int) -> None:
-    world = World()
+    world = TrackingNode()
     world.root.sysctl[settings.TCP_LOOSE] = loose
     connection = world.connect()
     world.conntrack("-F")
@@ -112,7 +112,7 @@ def test_only_loose_tracking_picks_up_a_forgotten_connection(loose: int) -> None
 
 
 def test_events_follow_the_states_of_a_connection() -> None:
-    world, lines = World(), []
+    world, lines = TrackingNode(), []
     world.root.netfilter.conntrack.listeners.append(
         lambda event, entry: lines.append(render_event(event, entry, world.net.now, ()))
     )
@@ -142,7 +142,7 @@ def test_events_follow_the_states_of_a_connection() -> None:
     ],
 )
 def test_filters(line: str, protocols: list[str]) -> None:
-    world = World()
+    world = TrackingNode()
     world.connect()
     world.flood(world.client, 1)
     world.net.ping(world.client, "10.2.1.3")

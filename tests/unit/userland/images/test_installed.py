@@ -11,7 +11,7 @@ import pytest
 from podwire.emulator.userland.images import table
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError
-from tests.support.cluster.kubelet_world import World, node
+from tests.support.cluster.kubelet_world import KubeletHarness, node
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -89,7 +89,7 @@ def failure(image: str) -> str:
     return str(error.value)
 
 
-def message(world: World) -> str:
+def message(world: KubeletHarness) -> str:
     text: str = world.container("web").get("state", {}).get("waiting", {}).get("message", "")
     return text
 

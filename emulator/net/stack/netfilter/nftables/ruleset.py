@@ -10,13 +10,18 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.netfilter.checks import MAX_JUMP_DEPTH
 from podwire.emulator.net.stack.netfilter.nftables.stage import Stage
-from podwire.emulator.net.stack.netfilter.nftables.statements import Balance, Control, Go, Place
+from podwire.emulator.net.stack.netfilter.nftables.statements import (
+    Balance,
+    Control,
+    Go,
+    PacketContext,
+)
 from podwire.emulator.net.stack.packet import Drop, Packet
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.hooks import Hook
-    from podwire.emulator.net.stack.netfilter.extension import RuleEnvironment, Verdict
+    from podwire.emulator.net.stack.netfilter.extension import PacketVerdict, RuleEnvironment
     from podwire.emulator.net.stack.netfilter.nftables.statements import Outcome, Rule
     from podwire.emulator.net.stack.netfilter.nftables.tables import Chain, Table, TableChange
     from podwire.emulator.net.steps import Facts
@@ -85,15 +90,15 @@ class Ruleset:
         for table, name, chain in self._bases.get((stage, hook), ()):
             if packet.flow is not None:
                 packet.flow.is_general = False
-            place = Place(self._env, table, in_dev, out_dev)
+            place = PacketContext(self._env, table, in_dev, out_dev)
             verdict = self._walk(name, chain, packet, place, 1)
             if isinstance(verdict, Drop):
                 return verdict
         return None
 
     def _walk(
-        self, name: str, chain: Chain, packet: Packet, at: Place, depth: int
-    ) -> Verdict | None:
+        self, name: str, chain: Chain, packet: Packet, at: PacketContext, depth: int
+    ) -> PacketVerdict | None:
         """The verdict of a chain; None if it ends without one."""
         for number, rule in enumerate(chain.rules, 1):
             outcome: Outcome = None

@@ -47,7 +47,7 @@ class Go(NamedTuple):
     def save(self) -> str:
         return f"{'jump' if self.returns else 'goto'} {self.chain}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         return self
 
 
@@ -55,7 +55,7 @@ class Go(NamedTuple):
 Outcome = Control | Go | Accept | Drop | None
 
 
-class Place(NamedTuple):
+class PacketContext(NamedTuple):
     """Where a packet is."""
 
     env: RuleEnvironment
@@ -70,7 +70,7 @@ class Statement(Protocol):
     def save(self) -> str:
         """Its text in ``nft list``."""
 
-    def see(self, packet: Packet, at: Place) -> Outcome: ...
+    def see(self, packet: Packet, at: PacketContext) -> Outcome: ...
 
 
 class DropIt(NamedTuple):
@@ -79,7 +79,7 @@ class DropIt(NamedTuple):
     def save(self) -> str:
         return "drop"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         return Drop(DropReason.NETFILTER_DROP)
 
 
@@ -89,7 +89,7 @@ class Return(NamedTuple):
     def save(self) -> str:
         return "return"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         return Control.RETURN
 
 
@@ -99,7 +99,7 @@ class Reject(NamedTuple):
     def save(self) -> str:
         return "reject"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         target = RejectTarget(DEFAULT_REJECT_TYPES[at.env.version])
         return target.compile(at.env)(packet, at.in_dev, at.out_dev)
 
@@ -118,7 +118,7 @@ class Address(NamedTuple):
         header = FAMILY_NAMES[self.prefixes[0].version]
         return f"{header} {self.field} {'!= ' if self.inverted else ''}{text}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         ip = _address(packet, self.field)
         found = any(ip in prefix for prefix in self.prefixes)
         return Control.MISMATCH if found is self.inverted else None
@@ -134,7 +134,7 @@ class AddressInSet(NamedTuple):
     def save(self) -> str:
         return f"{FAMILY_NAMES[self.version]} {self.field} @{self.name}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         known = at.table.sets.get(self.name)
         if known is None or not known.has(_address(packet, self.field), at.env.clock()):
             return Control.MISMATCH
@@ -150,7 +150,7 @@ class RememberSource(NamedTuple):
     def save(self) -> str:
         return f"update @{self.name} {{ {FAMILY_NAMES[self.version]} saddr }}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         known = at.table.sets.get(self.name)
         if known is None:
             return Control.MISMATCH
@@ -166,7 +166,7 @@ class LocalAddress(NamedTuple):
     def save(self) -> str:
         return f"fib {self.field} type local"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         kind = at.env.view.address_type(_address(packet, self.field))
         return None if kind is AddressType.LOCAL else Control.MISMATCH
 
@@ -177,7 +177,7 @@ class NewConnection(NamedTuple):
     def save(self) -> str:
         return "ct state new"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         return None if ct_state(packet) == CT_NEW else Control.MISMATCH
 
 
@@ -195,7 +195,7 @@ class Lookup(NamedTuple):
         address = f"{FAMILY_NAMES[self.version]} daddr . " if self.has_address else ""
         return f"{address}meta l4proto . th dport vmap @{self.name}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         found = at.table.maps.get(self.name)
         key = (packet.dst if self.has_address else 0, packet.proto, packet.dport)
         element = found.elements.get(key) if found is not None else None
@@ -211,7 +211,7 @@ class Balance(NamedTuple):
         choices = ", ".join(f"{number} : goto {name}" for number, name in enumerate(self.chains))
         return f"numgen random mod {len(self.chains)} vmap {{ {choices} }}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         if at.env.sandbox is not None:
             return Go(self.chains[at.env.sandbox.choose(self, [1] * len(self.chains))])
         return Go(self.chains[at.env.rng.randrange(len(self.chains))])
@@ -226,7 +226,7 @@ class ChangeMark(NamedTuple):
     def save(self) -> str:
         return f"meta mark set meta mark {self.operator} {self.bits:#010x}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         packet.mark = packet.mark | self.bits if self.operator == "|" else packet.mark ^ self.bits
         return None
 
@@ -239,7 +239,7 @@ class LacksMark(NamedTuple):
     def save(self) -> str:
         return f"meta mark & {self.bits:#010x} == 0x00000000"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         return Control.MISMATCH if packet.mark & self.bits else None
 
 
@@ -254,7 +254,7 @@ class Dnat(NamedTuple):
         target = join_host_port(format_ip(self.ip), self.port)
         return f"meta l4proto {PROTOCOLS[self.proto]} dnat to {target}"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         if packet.proto != self.proto:
             return Control.MISMATCH
         target = DnatTarget(self.ip, self.ip, self.port, self.port)
@@ -267,7 +267,7 @@ class Masquerade(NamedTuple):
     def save(self) -> str:
         return "masquerade fully-random"
 
-    def see(self, packet: Packet, at: Place) -> Outcome:
+    def see(self, packet: Packet, at: PacketContext) -> Outcome:
         target = MasqueradeTarget(random_fully=True)
         return target.compile(at.env)(packet, at.in_dev, at.out_dev)
 

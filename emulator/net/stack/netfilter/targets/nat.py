@@ -14,11 +14,11 @@ from podwire.emulator.net.stack.netfilter.extension import (
     ACCEPT_VERDICT,
     Action,
     GivenOption,
+    PacketVerdict,
     ParameterError,
     RuleEnvironment,
     RuleScope,
     Target,
-    Verdict,
     require,
     single,
 )
@@ -203,7 +203,7 @@ class DnatTarget(_AddressTarget):
         setup, fixed = env.nat.setup, self._range(self.ip_min or 0, self.ip_max)
         keeps_address = self.ip_min is None
 
-        def dnat(packet: Packet, _in: str, _out: str) -> Verdict:
+        def dnat(packet: Packet, _in: str, _out: str) -> PacketVerdict:
             connection = packet.ct
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT
@@ -228,7 +228,7 @@ class SnatTarget(_AddressTarget):
         setup, fixed = env.nat.setup, self._range(self.ip_min or 0, self.ip_max)
         keeps_address = self.ip_min is None
 
-        def snat(packet: Packet, _in: str, _out: str) -> Verdict:
+        def snat(packet: Packet, _in: str, _out: str) -> PacketVerdict:
             connection = packet.ct
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT
@@ -252,7 +252,7 @@ class MasqueradeTarget(_PortsTarget):
     def compile(self, env: RuleEnvironment) -> Action:
         setup, primary = env.nat.setup, env.view.primary_address
 
-        def masquerade(packet: Packet, _in: str, out_dev: str) -> Verdict:
+        def masquerade(packet: Packet, _in: str, out_dev: str) -> PacketVerdict:
             connection = packet.ct
             if connection is None or connection is UNTRACKED or packet.src == 0:
                 return ACCEPT_VERDICT
@@ -279,7 +279,7 @@ class RedirectTarget(_PortsTarget):
     def compile(self, env: RuleEnvironment) -> Action:
         setup, primary = env.nat.setup, env.view.primary_address
 
-        def redirect(packet: Packet, in_dev: str, _out: str) -> Verdict:
+        def redirect(packet: Packet, in_dev: str, _out: str) -> PacketVerdict:
             connection = packet.ct
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT

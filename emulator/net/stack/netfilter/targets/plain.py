@@ -9,11 +9,11 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED,
 from podwire.emulator.net.stack.netfilter.extension import (
     Action,
     GivenOption,
+    PacketVerdict,
     ParameterError,
     RuleEnvironment,
     RuleScope,
     Target,
-    Verdict,
     single,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_masked, parse_unsigned, quote
@@ -109,7 +109,7 @@ class RejectTarget(Target):
         with_error = Drop(DropReason.NETFILTER_REJECT, detail, icmp=error)
         silent = Drop(DropReason.NETFILTER_REJECT, detail)
 
-        def reject(packet: Packet, _in: str, _out: str) -> Verdict:
+        def reject(packet: Packet, _in: str, _out: str) -> PacketVerdict:
             # Never an ICMP error about an ICMP error, nor about a later fragment (RFC 1122 3.2.2).
             return silent if is_icmp_error(packet) or packet.frag & ipv4.OFFSET_MASK else with_error
 

@@ -83,7 +83,7 @@ class SiteResponse:
         return len(body) if isinstance(body, bytes) else body.end - body.begin
 
 
-class Site:
+class HttpdSite:
     """Responds according to a configuration; ``version`` is the server's."""
 
     def __init__(self, config: Config, files: Files, version: tuple[int, ...]) -> None:

@@ -29,7 +29,7 @@ SERVICE = {
 DUAL = SERVICE | {"spec": SERVICE["spec"] | {"ipFamilies": ["IPv6", "IPv4"]}}
 
 
-class World:
+class SliceContext:
     """The controller's context; its informer learns of written slices only at ``report``."""
 
     def __init__(self, pods: int, service: Any = SERVICE) -> None:
@@ -116,7 +116,7 @@ class World:
 
 def test_a_pod_costs_the_same_among_ten_times_as_many() -> None:
     def cost(pods: int) -> int:
-        world = World(pods)
+        world = SliceContext(pods)
 
         def change() -> None:
             world.put_pod(7, ready=False)
@@ -130,7 +130,7 @@ def test_a_pod_costs_the_same_among_ten_times_as_many() -> None:
 
 
 def test_new_pods_fill_the_slices_of_both_families() -> None:
-    world = World(150, DUAL)
+    world = SliceContext(150, DUAL)
     for number in range(150, 155):
         world.put_pod(number)
         world.settle()
@@ -154,7 +154,7 @@ STEPS = st.one_of(
 def test_a_final_full_scan_finds_nothing_to_do(steps: list[tuple[Any, ...]], service: Any) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(core, "MAX_ENDPOINTS", 3)
-        world = World(8, service)
+        world = SliceContext(8, service)
         for what, *more in steps:
             some = [*world.stored][more[0] % len(world.stored)] if more and world.stored else ""
             if what == "pod":

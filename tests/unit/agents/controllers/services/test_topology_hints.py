@@ -25,7 +25,7 @@ ENABLED = (
 )
 
 
-class World:
+class ZonedService:
     """A Service and its slices; each zone has one node, named like the zone."""
 
     def __init__(self, cpu: dict[str, int], annotations: Object | None = None, **spec: str) -> None:
@@ -85,7 +85,7 @@ class World:
     ],
 )
 def test_zones_get_endpoints_by_their_cpu(cpu: dict[str, int], pods: str, hints: str) -> None:
-    world = World(cpu)
+    world = ZonedService(cpu)
     world.sync(pods)
     assert world.sync(pods) == 0
     assert (world.hints(), world.events) == (hints, [ENABLED])
@@ -103,7 +103,7 @@ def test_zones_get_endpoints_by_their_cpu(cpu: dict[str, int], pods: str, hints:
     ],
 )
 def test_safeguards_leave_no_hints(cpu: dict[str, int], pods: str, message: str) -> None:
-    world = World(cpu, trafficDistribution="PreferSameZone")
+    world = ZonedService(cpu, trafficDistribution="PreferSameZone")
     world.sync(pods)
     world.sync(pods)
     assert world.hints() == "-" * len(pods)
@@ -122,14 +122,14 @@ def test_safeguards_leave_no_hints(cpu: dict[str, int], pods: str, message: str)
     ],
 )
 def test_annotations_precede_traffic_distribution(annotations: Object, hints: str) -> None:
-    world = World({"a": 4, "b": 4}, annotations, trafficDistribution="PreferSameNode")
+    world = ZonedService({"a": 4, "b": 4}, annotations, trafficDistribution="PreferSameNode")
     world.sync("aa")
     assert world.hints() == hints
     assert ("forNodes" in str(world.stored)) == (hints == "aa")
 
 
 def test_hints_go_with_the_annotation() -> None:
-    world = World({"a": 4, "b": 4})
+    world = ZonedService({"a": 4, "b": 4})
     world.sync("ab")
     world.service["metadata"]["annotations"] = {}
     world.sync("ab")
@@ -142,7 +142,7 @@ def test_hints_go_with_the_annotation() -> None:
 
 
 def test_a_new_pod_rewrites_only_its_slice() -> None:
-    world = World({"a": 4, "b": 4})
+    world = ZonedService({"a": 4, "b": 4})
     world.sync("a" * 120)
     assert world.sync("a" * 121) == 1
     assert sorted(Counter(world.hints()).values()) == [60, 61]
@@ -168,7 +168,7 @@ def test_only_ready_workers_count() -> None:
 def test_hints_settle_and_cover_all_ready_endpoints_or_none(
     cpu: dict[str, int], steps: list[str]
 ) -> None:
-    world = World(cpu)
+    world = ZonedService(cpu)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(slices, "MAX_ENDPOINTS", 4)
         for pods in steps:

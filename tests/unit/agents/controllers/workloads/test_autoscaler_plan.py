@@ -92,7 +92,7 @@ def test_rates_and_windows() -> None:
     assert limited(spec, history, 5, 1, NOW + 500).replicas == 5
 
 
-class World:
+class LoadedPods:
     """Pods that share a load."""
 
     def __init__(self, **spec: Any) -> None:
@@ -134,7 +134,7 @@ class World:
 
 
 def test_the_walkthrough_of_the_documentation() -> None:
-    world = World()
+    world = LoadedPods()
     assert world.step(0.0).replicas is None
     up = world.step(0.5)
     assert (up.replicas, world.condition("ScalingLimited")) == (4, ("True", "ScaleUpLimit"))
@@ -156,7 +156,7 @@ def test_the_walkthrough_of_the_documentation() -> None:
 
 
 def test_limits_come_before_metrics() -> None:
-    world = World(minReplicas=2, maxReplicas=3)
+    world = LoadedPods(minReplicas=2, maxReplicas=3)
     assert world.step(9).events[0].message == (
         "New size: 2; reason: Current number of replicas below Spec.MinReplicas"
     )
@@ -168,7 +168,7 @@ def test_limits_come_before_metrics() -> None:
 
 
 def test_a_failed_scale_update_is_retried() -> None:
-    world = World()
+    world = LoadedPods()
     world.step(0.1)
     step = world.step(0.5)
     failed = world.autoscaler.not_scaled(world.hpa, step, "over the quota", world.now)
@@ -180,7 +180,7 @@ def test_a_failed_scale_update_is_retried() -> None:
 
 def test_unavailable_metrics_deactivate_scaling() -> None:
     requests = {"metric": {"name": "requests"}, "target": {"type": "AverageValue"}}
-    world = World(metrics=[{"type": "Pods", "pods": requests}])
+    world = LoadedPods(metrics=[{"type": "Pods", "pods": requests}])
     world.step(1)
     assert world.reasons == ["FailedGetPodsMetric", "FailedComputeMetricsReplicas"]
     assert world.condition("ScalingActive") == ("False", "FailedGetPodsMetric")
@@ -190,7 +190,7 @@ def test_unavailable_metrics_deactivate_scaling() -> None:
 def test_any_load_is_eventually_served_without_flapping() -> None:
     rng = random.Random(9)
     for _ in range(30):
-        world = World(maxReplicas=rng.randint(2, 30))
+        world = LoadedPods(maxReplicas=rng.randint(2, 30))
         for _ in range(4):
             load = rng.choice([0.0, rng.uniform(0, 4)])
             sizes = []

@@ -30,7 +30,7 @@ def on_failure(**spec: Any) -> Object:
     return made
 
 
-class World:
+class RunningJob:
     """A Job and its pods; plans are applied immediately, as by the API server and kubelets."""
 
     def __init__(self, job: Object) -> None:
@@ -107,7 +107,7 @@ class World:
 
 
 def test_parallelism_is_limited_by_the_remaining_completions() -> None:
-    world = World(job(parallelism=3, completions=5))
+    world = RunningJob(job(parallelism=3, completions=5))
     world.settle()
     assert (len(world.pods), world.status["active"]) == (3, 3)
     for _ in range(5):
@@ -123,7 +123,7 @@ def test_parallelism_is_limited_by_the_remaining_completions() -> None:
 
 
 def test_a_pod_is_counted_once_and_kept_until_then() -> None:
-    world = World(job(completions=2))
+    world = RunningJob(job(completions=2))
     world.settle()
     (pod,) = world.pods.values()
     world.end(pod)
@@ -140,7 +140,7 @@ def test_a_pod_is_counted_once_and_kept_until_then() -> None:
 
 
 def test_a_finished_job_is_deleted_in_time() -> None:
-    world = World(job(ttlSecondsAfterFinished=10))
+    world = RunningJob(job(ttlSecondsAfterFinished=10))
     world.run(0)
     done = world.status["completionTime"]
     assert done == format_time(NOW)
@@ -149,7 +149,7 @@ def test_a_finished_job_is_deleted_in_time() -> None:
 
 
 def test_failures_back_off_and_fail_the_job_at_the_limit() -> None:
-    world = World(job(backoffLimit=2))
+    world = RunningJob(job(backoffLimit=2))
     for wait_s in (10, 20):
         world.settle()
         world.end(world.running()[0], 1)
@@ -168,7 +168,7 @@ def test_failures_back_off_and_fail_the_job_at_the_limit() -> None:
 
 
 def test_restarts_count_where_containers_restart() -> None:
-    world = World(on_failure(backoffLimit=2))
+    world = RunningJob(on_failure(backoffLimit=2))
     world.settle()
     (pod,) = world.running()
     pod["status"] = {"phase": "Running", "containerStatuses": [{"name": "c", "restartCount": 2}]}
@@ -181,14 +181,14 @@ def test_restarts_count_where_containers_restart() -> None:
 
 
 def test_an_exceeded_deadline_fails_the_job() -> None:
-    world = World(job(activeDeadlineSeconds=5))
+    world = RunningJob(job(activeDeadlineSeconds=5))
     assert world.step().again_s == 5
     world.step(5)
     assert world.conditions() == [("FailureTarget", "DeadlineExceeded")]
 
 
 def test_a_suspended_job_runs_no_pods_and_resets_its_start_time_on_resume() -> None:
-    world = World(job(suspend=True, activeDeadlineSeconds=5))
+    world = RunningJob(job(suspend=True, activeDeadlineSeconds=5))
     world.settle()
     assert world.conditions() == [("Suspended", "JobSuspended")]
     assert "startTime" not in world.status
@@ -205,7 +205,7 @@ def test_a_suspended_job_runs_no_pods_and_resets_its_start_time_on_resume() -> N
 
 
 def test_a_work_queue_job_completes_when_one_pod_succeeded_and_all_are_done() -> None:
-    world = World(job(parallelism=3, completions=None))
+    world = RunningJob(job(parallelism=3, completions=None))
     world.settle()
     world.end(world.running()[0])
     world.settle()
@@ -224,7 +224,7 @@ def test_indexes_are_formatted_as_ranges() -> None:
 
 
 def test_each_index_succeeds_once_and_knows_itself() -> None:
-    world = World(job(parallelism=2, completions=3, completionMode="Indexed"))
+    world = RunningJob(job(parallelism=2, completions=3, completionMode="Indexed"))
     world.settle()
     first = next(iter(world.pods.values()))
     assert first["metadata"]["name"].startswith("pi-0-")
@@ -240,7 +240,7 @@ def test_each_index_succeeds_once_and_knows_itself() -> None:
 
 def test_each_index_has_its_own_limit() -> None:
     spec = {"completions": 2, "completionMode": "Indexed", "backoffLimitPerIndex": 1}
-    world = World(job(backoffLimit=2**31 - 1, **spec))
+    world = RunningJob(job(backoffLimit=2**31 - 1, **spec))
     world.run(1, 1)
     counts = [pod["metadata"]["annotations"][FAILURES] for pod in world.pods.values()]
     assert counts == ["0", "1", "0"]
@@ -248,7 +248,7 @@ def test_each_index_has_its_own_limit() -> None:
     world.run(0)
     assert world.conditions()[-1] == ("Failed", "FailedIndexes")
     assert (world.status["failed"], world.status["succeeded"]) == (2, 1)
-    strict = World(job(backoffLimit=2**31 - 1, maxFailedIndexes=0, **spec))
+    strict = RunningJob(job(backoffLimit=2**31 - 1, maxFailedIndexes=0, **spec))
     strict.run(1, 1)
     assert strict.conditions()[-1] == ("Failed", "MaxFailedIndexesExceeded")
 
@@ -258,7 +258,7 @@ def test_rules_for_failures() -> None:
         return {"rules": [{"action": action, **rule}]}
 
     codes = {"onExitCodes": {"containerName": "c", "operator": "In", "values": [42]}}
-    world = World(job(podFailurePolicy=policy("FailJob", **codes)))
+    world = RunningJob(job(podFailurePolicy=policy("FailJob", **codes)))
     world.run(1, 42)
     assert world.conditions()[-1] == ("Failed", "PodFailurePolicy")
     text = world.status["conditions"][-1]["message"]
@@ -266,7 +266,7 @@ def test_rules_for_failures() -> None:
     assert text.endswith(" failed with exit code 42 matching FailJob rule at index 0")
 
     target = {"onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
-    world = World(job(backoffLimit=0, podFailurePolicy=policy("Ignore", **target)))
+    world = RunningJob(job(backoffLimit=0, podFailurePolicy=policy("Ignore", **target)))
     world.settle()
     condition = {"type": "DisruptionTarget", "status": "True"}
     world.end(world.running()[0], 137, conditions=[condition])
@@ -281,7 +281,7 @@ def test_rules_for_failures() -> None:
 )
 def test_some_successes_may_be_enough(rule: Object, codes: tuple[int, ...]) -> None:
     spec = {"completions": 3, "completionMode": "Indexed", "successPolicy": {"rules": [rule]}}
-    world = World(job(**spec))
+    world = RunningJob(job(**spec))
     world.run(*codes)
     assert world.conditions() == [
         ("SuccessCriteriaMet", "SuccessPolicy"),
@@ -291,7 +291,7 @@ def test_some_successes_may_be_enough(rule: Object, codes: tuple[int, ...]) -> N
 
 def test_a_replacement_may_wait_for_the_old_pod() -> None:
     for policy, pods in (("Failed", 1), ("TerminatingOrFailed", 2)):
-        world = World(job(podReplacementPolicy=policy))
+        world = RunningJob(job(podReplacementPolicy=policy))
         world.settle()
         (pod,) = world.running()
         pod["spec"]["nodeName"] = "node-0"
@@ -302,7 +302,7 @@ def test_a_replacement_may_wait_for_the_old_pod() -> None:
 
 
 def test_a_pod_that_no_node_has_is_not_waited_for() -> None:
-    world = World(job(podReplacementPolicy="Failed"))
+    world = RunningJob(job(podReplacementPolicy="Failed"))
     world.settle()
     (pod,) = world.running()
     pod["metadata"]["deletionTimestamp"] = format_time(NOW)
@@ -317,7 +317,7 @@ def test_a_job_from_an_earlier_release_continues() -> None:
     """It had counts but no finalizers."""
     old = job(completions=3, parallelism=2)
     old["status"] = {"startTime": format_time(NOW), "active": 1, "succeeded": 1, "failed": 1}
-    world = World(old)
+    world = RunningJob(old)
     for uid, phase in (("s1", "Succeeded"), ("s2", "Succeeded"), ("r", "Running")):
         owner = {"controller": True, "uid": "j", "kind": "Job", "name": "pi"}
         meta = {"name": uid, "namespace": "default", "uid": uid, "ownerReferences": [owner]}
@@ -337,7 +337,7 @@ def test_pods_that_terminate_and_vanish_at_random_are_all_counted() -> None:
         spec["backoffLimit"] = rng.choice([1, 5, 50])
         if number % 2:
             spec["completionMode"] = "Indexed"
-        world = World(job(**spec))
+        world = RunningJob(job(**spec))
         ended = {"Succeeded": 0, "Failed": 0}
         while len(world.conditions()) < 2:
             world.step(rng.choice([0, 1, 700]))

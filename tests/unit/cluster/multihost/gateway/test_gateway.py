@@ -28,7 +28,7 @@ from podwire.emulator.cluster.spec.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.control.gateway import GatewayClient
 from podwire.emulator.host.role import RoleEnv
-from podwire.emulator.host.sockets.core.peer_uid import Verdict
+from podwire.emulator.host.sockets.core.peer_uid import PeerAdmission
 from podwire.emulator.net.udp.held_ports import hold_port
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 from tests.support.cluster.links import install_files, until
@@ -163,7 +163,7 @@ async def test_stand_ins_reject_other_users(lab, monkeypatch):
     link, opened = await lab.link("b"), []
     link.on_stream = opened.append
     for decision in ("authorize", "authorize_source"):
-        monkeypatch.setattr(lab.env.guard, decision, lambda *_, **__: Verdict(False, 4242))
+        monkeypatch.setattr(lab.env.guard, decision, lambda *_, **__: PeerAdmission(False, 4242))
     lab.udp(HOST["a"]).send((HOST["b"], VXLAN), b"x", 0)
     await lab.until_status("b", lambda status: status["drops"] == {"sent by another user": 1})
     reader, writer = await asyncio.open_connection(HOST["b"], KUBELET)
