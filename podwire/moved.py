@@ -266,6 +266,11 @@ DISSOLVED: Final = (
 LATER: Final = (
     ("emulator.cluster.diagnosis", "emulator.diagnosis"),
     ("emulator.cluster.map", "emulator.map"),
+    ("agents.node.gateway", "agents.node.boundary"),
+    ("emulator.cluster.multihost.gateway", "emulator.cluster.multihost.interconnect"),
+    ("emulator.host.control.gateway", "emulator.host.control.interconnect"),
+    ("etcd.server.gateway", "etcd.server.json_api"),
+    ("etcd.core.encoding.gateway_json", "etcd.core.encoding.jsonpb"),
     ("emulator.cluster.faults.units", "emulator.net.fault_settings"),
     ("emulator.cluster.faults.resetting", "emulator.cluster.faults.connection_reset"),
     ("emulator.testing.search.exploring", "emulator.testing.search.explorer"),

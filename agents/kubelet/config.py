@@ -47,7 +47,7 @@ class KubeletConfig:
     secondary_ip: str = ""
     listen_host: str = "127.0.0.1"
     listen_port: int = KUBELET_PORT
-    # The gateway of a cluster on many machines may bind the same port at the wildcard address.
+    # The interconnect of a cluster on many machines may bind the same port at the wildcard address.
     shares_port: bool = False
     tls_cert: str = ""
     tls_key: str = ""

@@ -161,7 +161,7 @@ class NodeConfig:
 
     @property
     def gateway(self) -> int:
-        """The gateway stack's address; in a routed cluster, the one on the management network."""
+        """The boundary stack's address; in a routed cluster, the one on the management network."""
         if self.topology.is_routed:
             return next(each.ip for each in self.topology.machines if each.kind == "gateway")
         return self.machine.gateways[0]
@@ -183,7 +183,7 @@ class NodeConfig:
 
     @property
     def gateway6(self) -> int:
-        """The gateway stack's IPv6 address; 0 without IPv6."""
+        """The boundary stack's IPv6 address; 0 without IPv6."""
         if self.topology.is_routed:
             return next(each.ip6 for each in self.topology.machines if each.kind == "gateway")
         return self.machine.gateway6

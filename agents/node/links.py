@@ -13,8 +13,8 @@ from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
+    from podwire.agents.node.boundary.stack import BoundaryStack
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gateway.stack import GatewayStack
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -27,7 +27,7 @@ class Links:
     """The links between a node and all other machines."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, gateway: GatewayStack
+        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, boundary: BoundaryStack
     ) -> None:
         self._own = config.name
         self._own_ip = config.ip
@@ -36,7 +36,7 @@ class Links:
         self._planned = config.topology.by_name
         self._env = env
         self._eth0 = eth0
-        self._gateway = gateway
+        self._boundary = boundary
         # The gateway represents everything outside the cluster.
         owners = config.topology.by_address.items()
         names = {ip: each.name for ip, each in owners if each.kind != "gateway"}
@@ -168,11 +168,13 @@ class Links:
         self._impairments.clear()
         sent = received = None
         if faults or linked:
-            rng, gateway = self._env.rng, self._gateway.own_addresses
-            sent = LinkImpairments(self.outgoing, rng, gateway=gateway, return_links=self.incoming)
+            rng, boundary = self._env.rng, self._boundary.own_addresses
+            sent = LinkImpairments(
+                self.outgoing, rng, boundary=boundary, return_links=self.incoming
+            )
             # Other nodes impair what they send; machines without a kernel cannot.
             received = LinkImpairments(self.incoming, rng, incoming=True)
-        self._eth0.impairments, self._gateway.device.impairments = sent, received
+        self._eth0.impairments, self._boundary.device.impairments = sent, received
         self._changed()
 
     def add_nodes(self, entries: Collection[UnderlayEntry]) -> None:

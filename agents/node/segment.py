@@ -1,9 +1,9 @@
 """The part of the emulated physical network that runs inside a node's process.
 
-``Segment`` sits between ``eth0`` and the link transport.  It delivers traffic for the gateway stack
-directly, and leaves traffic for remote machines to the transport.  It also routes packets to
+``Segment`` sits between ``eth0`` and the link transport.  It delivers traffic for the boundary
+stack directly, and leaves traffic for remote machines to the transport.  It also routes packets to
 machines of other subnets, in place of the gateway.  A server can share the address of a remote
-machine; the gateway stack then receives only that server's TCP port and its ICMP errors.
+machine; the boundary stack then receives only that server's TCP port and its ICMP errors.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 
 class Segment:
-    """Connects ``eth0`` with the gateway stack's NIC; it is the link transport's device."""
+    """Connects ``eth0`` with the boundary stack's NIC; it is the link transport's device."""
 
-    def __init__(self, eth0: Underlay, gateway: Underlay) -> None:
+    def __init__(self, eth0: Underlay, boundary: Underlay) -> None:
         self._eth0 = eth0
-        self._gateway = gateway
+        self._boundary = boundary
         self._local: set[int] = set()
         # The TCP ports of servers, by the address of the remote machine.
         self._shared: dict[int, set[int]] = {}
@@ -42,18 +42,18 @@ class Segment:
         eth0.takes_gso = lambda ip: ip in self._local or self.takes_gso(ip)
         self.send_now: Callable[[Egress | GsoPacket], bool] = eth0.send_now
         eth0.send_now = lambda item: self._is_remote(item) and self.send_now(item)
-        eth0.gateway_mac = gateway.mac
-        gateway.table.all_send_frames = True
-        gateway.takes_gso = lambda ip: True
-        gateway.peer_set(eth0.machine_ip, eth0.mac)
+        eth0.gateway_mac = boundary.mac
+        boundary.table.all_send_frames = True
+        boundary.takes_gso = lambda ip: True
+        boundary.peer_set(eth0.machine_ip, eth0.mac)
 
     def add_local(self, ip: int) -> None:
-        """Add an address of the gateway stack; IPv6 addresses follow an IPv4 one."""
+        """Add an address of the boundary stack; IPv6 addresses follow an IPv4 one."""
         self._local.add(ip)
-        self._connect(ip, self._gateway.mac)
+        self._connect(ip, self._boundary.mac)
 
     def add_server(self, ip: int, port: int, mac: bytes) -> None:
-        """Send one TCP port of the remote machine with ``ip`` and ``mac`` to the gateway stack."""
+        """Send one TCP port of the remote machine with ``ip`` and ``mac`` to the boundary stack."""
         self._shared.setdefault(ip, set()).add(port)
         self._eth0.table.servers.add(ip)
         self._connect(ip, mac)
@@ -83,9 +83,9 @@ class Segment:
             pending[:] = [item for item in map(self._switch, pending) if item is not None]
         return pending
 
-    def deliver_from_gateway(self) -> None:
-        """Deliver all traffic of the gateway stack to ``eth0``, its only peer."""
-        for item in self._gateway.take_egress():
+    def deliver_from_boundary(self) -> None:
+        """Deliver all traffic of the boundary stack to ``eth0``, its only peer."""
+        for item in self._boundary.take_egress():
             _deliver(item, self._eth0)
 
     def _is_remote(self, item: Egress | GsoPacket) -> bool:
@@ -93,8 +93,8 @@ class Segment:
         peer = item.dst_ip
         return peer not in self._local and (item.kind == "vxlan" or peer not in self._shared)
 
-    def _is_for_gateway(self, item: Egress | GsoPacket) -> bool:
-        """Report whether an item is a bare packet to an address of the gateway stack."""
+    def _is_for_boundary(self, item: Egress | GsoPacket) -> bool:
+        """Report whether an item is a bare packet to an address of the boundary stack."""
         packet = item.payload
         return (
             item.dst_ip in self._local
@@ -108,12 +108,12 @@ class Segment:
         item, is_local = self.forward(item)
         if not is_local:
             return item
-        _deliver(item, self._gateway)
+        _deliver(item, self._boundary)
         return None
 
     def forward(self, item: Egress | GsoPacket) -> tuple[Egress | GsoPacket, bool]:
-        """Return what becomes of an item from ``eth0``, and whether the gateway stack gets it."""
-        if self._is_for_gateway(item):
+        """Return what becomes of an item from ``eth0``, and whether the boundary stack gets it."""
+        if self._is_for_boundary(item):
             return item, True
         if self._is_remote(item):
             return item, False
@@ -131,7 +131,7 @@ class Segment:
         """Return the IP packet of a frame that is addressed to the NIC of ``peer``."""
         if frame.ethertype not in IP_ETHERTYPES or is_group(frame.dst):
             return None
-        if peer in self._local and frame.dst != self._gateway.mac:
+        if peer in self._local and frame.dst != self._boundary.mac:
             return None
         return Egress(peer, "carrier", frame.payload, 0)
 
@@ -147,7 +147,7 @@ class Segment:
         return parsed.proto == TCP and parsed.dport in ports
 
     def _route(self, item: Egress | GsoPacket) -> Egress | None:
-        """Forward packets to a remote machine; return None if the gateway stack must take them."""
+        """Forward packets to a remote machine; return None if the boundary stack must take them."""
         if item.kind != "carrier" or not ip_packet.has_header(item.payload):
             return None
         # A batch belongs to one flow, so checking its first packet is enough.

@@ -1,14 +1,14 @@
-"""Connects a node's NIC to the other machines, to its gateway and to programs on the host."""
+"""Connects a node's NIC to the other machines, its boundary stack and programs on the host."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.gateway.early_ports import EarlyPorts
-from podwire.agents.node.gateway.host_ports import HostPorts
-from podwire.agents.node.gateway.node_ports import NodePorts
-from podwire.agents.node.gateway.stack import GatewayStack
+from podwire.agents.node.boundary.early_ports import EarlyPorts
+from podwire.agents.node.boundary.host_ports import HostPorts
+from podwire.agents.node.boundary.node_ports import NodePorts
+from podwire.agents.node.boundary.stack import BoundaryStack
 from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
@@ -44,15 +44,15 @@ class Uplink:
         eth0 = kernel.root.device(MANAGEMENT_NIC if is_routed else config.machine.nic.name)
         assert isinstance(eth0, Underlay)
         self.nic = eth0
-        self.gateway = GatewayStack(config, env, eth0, self._addresses_of)
+        self.boundary = BoundaryStack(config, env, eth0, self._addresses_of)
         self._table = eth0.table
         if config.ip6 and not is_routed:
             owners = config.topology.by_address
             eth0.table.subnet6 = config.network6
             eth0.table.planned_owner = lambda ip: owners[ip].ip if ip in owners else 0
-        self.links: Links = Links(config, env, eth0, self.gateway)
+        self.links: Links = Links(config, env, eth0, self.boundary)
         self.transport = self._connect_fabric(env, kernel) if is_routed else self._connect(kernel)
-        own = {config.ip, *self.gateway.own_addresses}
+        own = {config.ip, *self.boundary.own_addresses}
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
         # Also receives the changes of peers.
         self.on_peers: OnChange = lambda up, removed: None
@@ -63,7 +63,7 @@ class Uplink:
         self.servers = server_network(config, self.network, self.links)
         self.links.on_change.append(self.servers.close_direct)
         self.node_ports = NodePorts(
-            self.gateway.network,
+            self.boundary.network,
             node_ip=format_ip(config.ip),
             host=config.host,
             log=env.log,
@@ -73,14 +73,14 @@ class Uplink:
             node_ip6=format_ip(config.ip6) if config.ip6 else "",
         )
         if config.port_lists is not None:
-            from podwire.agents.node.gateway.port_list import PORTS, PortList
+            from podwire.agents.node.boundary.port_list import PORTS, PortList
 
             listed = PortList(config.port_lists, config.host + PORTS, env.log)
             self.node_ports.on_applied = listed.write
         self.host_ports = HostPorts(self.node_ports, self._early_ports, min(config.families))
 
     def _addresses_of(self, name: str) -> list[int]:
-        """Return the addresses that the gateway's name server gives a machine."""
+        """Return the addresses that the boundary stack's name server gives a machine."""
         if not (text := self.links.node_address(name)):
             return []
         planned = self._config.topology.by_name.get(name)
@@ -90,7 +90,7 @@ class Uplink:
     def _connect(self, kernel: Kernel) -> LinkTransport:
         return self._platform.link(
             kernel,
-            self.gateway.segment,
+            self.boundary.segment,
             lambda source, packet: self.peers.learn(source, packet),
             (self._config.vxlan_port, self._config.carrier_port),
         )
@@ -99,14 +99,14 @@ class Uplink:
         from podwire.agents.node.fabric.impairments import NicImpairments
         from podwire.agents.node.fabric.switchboard import Switchboard
 
-        switchboard = Switchboard(self._config, self._platform, kernel, self.gateway.segment)
+        switchboard = Switchboard(self._config, self._platform, kernel, self.boundary.segment)
         impairments = NicImpairments(self._config, env.rng, switchboard.nics, self.links)
         impairments.update()
         self.links.on_change.append(impairments.update)
         return switchboard
 
     async def start(self) -> None:
-        """Start the link transport, the gateway and the published ports; raise UsageError."""
+        """Start the link transport, boundary stack and published ports; raise UsageError."""
         config = self._config
         try:
             await self.transport.start()
@@ -120,7 +120,7 @@ class Uplink:
                 f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
                 f"{config.host}: {error.strerror or error}{hint}"
             ) from None
-        await self.gateway.start(self.network)
+        await self.boundary.start(self.network)
         await self.node_ports.publish(config.published)
         if config.pod_network.discovers_nodes:
             # The network's daemons discover only each other.
@@ -163,5 +163,5 @@ class Uplink:
     async def close(self) -> None:
         """Close all sockets."""
         self._early_ports.close()
-        await self.gateway.close()
+        await self.boundary.close()
         await self.transport.close()

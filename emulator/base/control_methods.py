@@ -102,8 +102,8 @@ class SharingMethod(StrEnum):
     CLOCK = auto()
 
 
-class GatewayMethod(StrEnum):
-    """Methods that the gateway of a machine serves."""
+class InterconnectMethod(StrEnum):
+    """Methods that the interconnect of a machine serves."""
 
     LINKS = auto()
     SYNC = auto()

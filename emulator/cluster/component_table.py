@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 # Each has ``async def run(plan, env)``.
 _SPANNING_MODULES: Final = {
-    "gateway": "podwire.emulator.cluster.multihost.gateway.component",
+    "gateway": "podwire.emulator.cluster.multihost.interconnect.component",
     "hub": "podwire.emulator.cluster.multihost.hub.component",
 }
 

@@ -1,4 +1,4 @@
-"""HTTP/1.1 on the client port: health, version, metrics, and the JSON gateway under /v3/.
+"""HTTP/1.1 on the client port: health, version, metrics, and the JSON API under /v3/.
 
 Sources: etcd server/embed/serve.go, server/etcdserver/api/etcdhttp.
 """
@@ -15,7 +15,7 @@ from podwire.emulator.base.open_files import soft_limit
 from podwire.etcd.core.encoding import gojson
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import CLUSTER_VERSION, SERVER_VERSION
-from podwire.etcd.server.gateway import Gateway
+from podwire.etcd.server.json_api import JsonApi
 
 if TYPE_CHECKING:
     import asyncio
@@ -54,7 +54,7 @@ class Http1Server:
         self._server = web.Server(self._handle, access_log=None, handler_cancellation=True)
         self._v2_handler: V2Handler | None = None
         self._metrics_renderer: Metrics | None = None
-        self._gateway = Gateway(member, services, _CORS)
+        self._json_api = JsonApi(member, services, _CORS)
         checks = functools.partial(functools.partial, self._checks)
         self._pages: dict[str, Callable[[web.BaseRequest], web.Response]] = {
             "/health": self._health,
@@ -78,7 +78,7 @@ class Http1Server:
 
     async def close(self) -> None:
         """End waiting calls, close all connections."""
-        self._gateway.end_calls()
+        self._json_api.end_calls()
         # This closes idle connections; the others write their responses first.
         self._server.pre_shutdown()
         await self._server.shutdown(timeout=SHUTDOWN_TIMEOUT_S)
@@ -103,7 +103,7 @@ class Http1Server:
             return web.Response(status=301, headers={**_CORS, "Location": "/v3/"})
         if not path.startswith("/v3/"):
             return web.Response(status=404, text="404 page not found\n", headers=_PLAIN)
-        return await self._gateway.handle(request, path)
+        return await self._json_api.handle(request, path)
 
     # Monitoring pages -------------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 Unary methods are plain functions from a request message to a response message.  They run
 synchronously, and ``Member.respond`` sends the response when the changes are durable.  A new method
 needs its entry in the .proto file, a row in ``Services.unary`` or ``STREAMS``, and a path in
-``gateway.ROUTES``.
+``json_api.ROUTES``.
 """
 
 from __future__ import annotations

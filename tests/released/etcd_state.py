@@ -30,7 +30,7 @@ class EtcdReader:
             self._headers["Authorization"] = answer["token"]
 
     def call(self, path: str, **message: Any) -> dict[str, Any]:
-        """Call a method of etcd's JSON gateway; raise AssertionError if it fails."""
+        """Call a method of etcd's JSON API; raise AssertionError if it fails."""
         status, text = self._ask("POST", f"/v3/{path}", json.dumps(message))
         assert status == 200, f"{path}: {status} {text}"
         found: dict[str, Any] = json.loads(text)

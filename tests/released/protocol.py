@@ -10,7 +10,7 @@ from typing import Any
 
 from podwire.emulator.base import control_methods as methods
 from podwire.emulator.cluster.multihost.core import messages, reports
-from podwire.emulator.cluster.multihost.gateway.core import envelope, services
+from podwire.emulator.cluster.multihost.interconnect.core import envelope, services
 from podwire.emulator.cluster.multihost.link import frames
 from podwire.emulator.cluster.multihost.link.protocol import PROTOCOL
 from podwire.emulator.cluster.multihost.member.welcome import FILES

@@ -127,7 +127,7 @@ class Objects:
 
 
 class Keys:
-    """Keys of etcd, through its JSON gateway."""
+    """Keys of etcd, through its JSON API."""
 
     def __init__(self, session: aiohttp.ClientSession, endpoint: str) -> None:
         self._session = session

@@ -207,7 +207,7 @@ class NodeBird(WireSpeaker):
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
         # A node has one list of keys, so only one of its speakers writes it.
         if self._node.port_lists is not None and self.version == min(self._node.families):
-            from podwire.agents.node.gateway.port_list import KEYS, PortList
+            from podwire.agents.node.boundary.port_list import KEYS, PortList
 
             keys = PortList(self._node.port_lists, self._node.host + KEYS, env.log)
             daemon.on_keys = lambda by_host: keys.write([*by_host.items()])

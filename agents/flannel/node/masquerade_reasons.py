@@ -27,7 +27,7 @@ def unmasqueraded(question: Question, pods: Prefix, machine: Machine) -> Reason 
     far = config.topology.by_address.get(ip)
     # A client machine may have a route to pods, so it counts only if the request has arrived.
     is_outside = far and far.kind == "client" and far.name in question.path and not question.port
-    is_unrouted = is_outside or _is_in_gateway_stack(ip, question.port, config)
+    is_unrouted = is_outside or _is_in_boundary_stack(ip, question.port, config)
     if not is_unrouted or not pod or parse_address(pod) not in pods:
         return None
     # The bridge plugin or a user may masquerade the pod instead.
@@ -46,8 +46,8 @@ def unmasqueraded(question: Question, pods: Prefix, machine: Machine) -> Reason 
     return Reason("route-missing", cause, remedy, [edit], effect, subject)
 
 
-def _is_in_gateway_stack(ip: int, port: int, config: NodeConfig) -> bool:
-    """Report whether a server is in the gateway stack, and that has no route to pods."""
+def _is_in_boundary_stack(ip: int, port: int, config: NodeConfig) -> bool:
+    """Report whether a server is in the boundary stack, and that has no route to pods."""
     is_routed = config.topology.is_routed
     if ip in config.machine.addresses or (config.shares_network and not is_routed):
         return False

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.sandbox import hosts_file
+from podwire.agents.node.boundary.name_server import PORT
 from podwire.agents.node.core.dns_service import INSTALLED
-from podwire.agents.node.gateway.name_server import PORT
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.userland.dns.resolver import Resolver, host_entries

@@ -1,4 +1,4 @@
-"""Connects the NICs of a machine to its lanes (``core/neighbors.py``) and to its gateway stack."""
+"""Connects the NICs of a machine to its lanes (``core/neighbors.py``) and to its boundary stack."""
 
 from __future__ import annotations
 
@@ -241,7 +241,7 @@ class Switchboard:
         return lane is not None and lane.send_now(item)
 
     def _collect(self) -> None:
-        """Deliver to the gateway stack, and pass the NICs' other packets to their lanes."""
+        """Deliver to the boundary stack, and pass the NICs' other packets to their lanes."""
         self._management.egress.clear()
         egress, first = self._egress, self._lanes[0]
         if len(self._lanes) == 1:

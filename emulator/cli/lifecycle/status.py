@@ -30,7 +30,7 @@ from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
-from podwire.emulator.host.control.gateway import GatewayClient, lost_text
+from podwire.emulator.host.control.interconnect import InterconnectClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip, join_host_port
@@ -118,8 +118,9 @@ async def _watch_machines(args: argparse.Namespace) -> None:
     file = sys.stderr if args.output == "json" else sys.stdout
     while (cluster.path / ROSTER).exists():
         with contextlib.suppress(PodwireError, OSError):
-            async with GatewayClient(cluster.sockets / f"gateway{CONTROL_SUFFIX}") as gateway:
-                async for links in gateway.links():
+            socket = cluster.sockets / f"gateway{CONTROL_SUFFIX}"
+            async with InterconnectClient(socket) as interconnect:
+                async for links in interconnect.links():
                     for link in links:
                         name = link["machine"]
                         if (link["route"] == "down") != (name in lost):

@@ -2,6 +2,6 @@
 
 ``machines`` extends a supervisor.  The ``first`` machine edits the roster, each ``member`` follows
 it, and the ``keeper`` applies it locally.  ``sharing`` exchanges status and faults.  The
-``gateway`` carries traffic over a ``link`` to each other machine, and the ``hub`` caches the
+``interconnect`` carries traffic over a ``link`` to each other machine, and the ``hub`` caches the
 servers' data.  ``core`` has the decisions without I/O.
 """

@@ -14,7 +14,7 @@ from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.membership import delete_files
 from podwire.emulator.cluster.supervisor.node_changes import SERVERS
 from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
-from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.host.control.interconnect import InterconnectClient
 
 if TYPE_CHECKING:
     import logging
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Call, Handler
 
-# A gateway binds a few sockets for each new node.  One that is down reads the roster at its start.
+# An interconnect binds a few sockets for each new node.  One that is down reads the roster at its
+# start.
 SYNC_TIMEOUT_S: Final = 10.0
 WRITE_RETRY_S: Final = 1.0
 
@@ -79,7 +80,7 @@ class RosterKeeper:
             supervisor.topology.update()
             async with self._changed:
                 self._changed.notify_all()
-            await self._sync_gateway()
+            await self._sync_interconnect()
             await self._tell_nodes(before, plan)
             self._unstarted += added
             await self._store_and_start()
@@ -113,11 +114,11 @@ class RosterKeeper:
         else:
             self._write_error = ""
 
-    async def _sync_gateway(self) -> None:
+    async def _sync_interconnect(self) -> None:
         socket = self._supervisor.plan.socket("gateway")
         with contextlib.suppress(PodwireError, OSError):
-            async with asyncio.timeout(SYNC_TIMEOUT_S), GatewayClient(socket) as gateway:
-                await gateway.sync(self.roster.revision)
+            async with asyncio.timeout(SYNC_TIMEOUT_S), InterconnectClient(socket) as interconnect:
+                await interconnect.sync(self.roster.revision)
 
     async def _tell_nodes(self, before: ClusterPlan, plan: ClusterPlan) -> None:
         """Report what nodes learn neither from etcd nor from their network's own protocol."""

@@ -41,7 +41,7 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
     machines = [_machine(node) for node in members]
     names = {ip: each.name for each in machines for ip in each.addresses}
     segment = SEGMENT if spec.fabric is None else MANAGEMENT
-    # The gateway stack serves the gateway's and the servers' addresses from one NIC.
+    # The boundary stack serves the gateway's and the servers' addresses from one NIC.
     mac = mac_of(spec.gateway)
     gateways = {spec.gateway: spec.node_network.length}
     for node in members if spec.fabric is None else ():

@@ -25,7 +25,7 @@ PREFIX: Final = "podwire-"
 LONGEST_SUFFIX: Final = len(".bird.ctl")
 # The control socket of a cluster's etcd; with the usual suffix it would be taken for a node's.
 ETCD_SOCKET: Final = "etcd.ctl"
-# The directory in which nodes list their host ports for the gateway.
+# The directory in which nodes list their host ports for the interconnect.
 PORT_LISTS: Final = "ports"
 # The subdirectory with the sockets of other machines, in a cluster on many machines.
 MACHINE_SOCKETS: Final = "machines"

@@ -114,7 +114,8 @@ async def start_nodes(
 
     servers = [etcd_host(site, plan)] if etcd else []
     for server in (*servers, Component(site, "controlplane", run_control_plane, plan.api_host)):
-        # Requests are packets of the nodes before the gateway relays them, and are counted there.
+        # Requests are packets of the nodes before the boundary stack relays them, and are counted
+        # there.
         server.host.is_metered = False
         server.start()
     configs = node_configs(plan, credentials)

@@ -95,7 +95,7 @@ class MachineStatus(TypedDict):
     route: str
     silent_s: float
     round_trip_s: float | None
-    # Datagrams for it that the gateway dropped, by reason.
+    # Datagrams for it that the interconnect dropped, by reason.
     drops: dict[str, int]
     # "machine c has not responded for 12 s", or "".
     lost: str

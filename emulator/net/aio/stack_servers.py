@@ -29,7 +29,7 @@ class Via(NamedTuple):
 
 
 class Server(NamedTuple):
-    """A server's real address, and the emulated one where the gateway passes connections on.
+    """A server's real address, and the emulated one where the boundary stack relays to it.
 
     ``socket`` is the path of a unix socket where it serves the same without TLS, if there is one.
     """

@@ -1,4 +1,4 @@
-"""aetcd (gRPC) and etcd3gw (the JSON gateway) do the same on ours as on a real etcd.
+"""aetcd (gRPC) and etcd3gw (the JSON API) do the same on ours as on a real etcd.
 
 Each scenario runs on a server and returns what the client saw, which must be the same for both
 servers.
@@ -101,7 +101,7 @@ def test_aetcd_has_a_scenario_for_each_service(aetcd_told: tuple[dict[str, Seen]
 # etcd3gw -----------------------------------------------------------------------------------
 
 
-def _gateway(endpoint: str) -> Any:
+def _json_client(endpoint: str) -> Any:
     host, port = endpoint.split(":")
     # Found out from /version, as its users have it.
     return etcd3gw.client(host=host, port=int(port), timeout=TIMEOUT_S)
@@ -112,7 +112,7 @@ async def same_sync(story: Callable[[Any], Seen], tmp_path: Path) -> Seen:
 
     async def in_thread(endpoint: str) -> Seen:
         def run() -> Seen:
-            client = _gateway(endpoint)
+            client = _json_client(endpoint)
             try:
                 return story(client)
             finally:

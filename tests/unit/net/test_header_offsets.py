@@ -23,7 +23,7 @@ CHECKED = (
     "emulator/userland/shell/commands/net/*.py",
     "emulator/testing/captures.py",
     "agents/node/*.py",
-    "agents/node/gateway/stack.py",
+    "agents/node/boundary/stack.py",
     "agents/weave/core/mesh/dataplane.py",
     "agents/weave/core/mesh/oversize.py",
     "agents/weave/core/mesh/switch.py",

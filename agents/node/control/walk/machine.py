@@ -1,4 +1,4 @@
-"""The surroundings of a node's kernel during a walk: its links, its gateway and its programs."""
+"""The surroundings of a node's kernel during a walk: its links, boundary stack and programs."""
 
 from __future__ import annotations
 
@@ -59,14 +59,14 @@ class _Path:
 
 
 class ImaginedMachine:
-    """The ``Surroundings`` of one walk, for the node's kernel and for that of its gateway stack."""
+    """The ``Surroundings`` of one walk, for the node's kernel and that of its boundary stack."""
 
     def __init__(
         self, kernel: Kernel, uplink: Uplink, switch: UserspaceSwitch | None, *, records: bool
     ) -> None:
         self._kernel, self._switch, self._records = kernel, switch, records
-        self._uplink, self._gateway = uplink.nic, uplink.gateway
-        self._sandboxes = Sandbox(kernel, self), Sandbox(self._gateway.device.ns.kernel, self)
+        self._uplink, self._boundary = uplink.nic, uplink.boundary
+        self._sandboxes = Sandbox(kernel, self), Sandbox(self._boundary.device.ns.kernel, self)
         self._nics = {
             each.own_ip(): each
             for each in kernel.root.devices.values()
@@ -114,16 +114,16 @@ class ImaginedMachine:
         )
 
     def _run(self, path: _Path) -> None:
-        node, gateway = self._sandboxes
+        node, boundary = self._sandboxes
         for _ in range(MAX_ACTIONS):
             if self._records:
                 self._arm(path)
             if self._actions:
                 self._actions.popleft()()
-            elif not (node.run_timers() or gateway.run_timers()):
+            elif not (node.run_timers() or boundary.run_timers()):
                 return
             node.settle()
-            gateway.settle()
+            boundary.settle()
         self._actions.clear()
         path.is_unknown = True
 
@@ -182,10 +182,10 @@ class ImaginedMachine:
 
     def transmitted(self, nic: Underlay, item: Egress) -> None:
         """See ``Surroundings``."""
-        local = self._uplink if nic is self._gateway.device else None
+        local = self._uplink if nic is self._boundary.device else None
         if nic is self._uplink:
-            forwarded, is_local = self._gateway.segment.forward(item)
-            item, local = cast("Egress", forwarded), self._gateway.device if is_local else None
+            forwarded, is_local = self._boundary.segment.forward(item)
+            item, local = cast("Egress", forwarded), self._boundary.device if is_local else None
         if local is not None:
             self._actions.append(partial(local.receive_carrier_slow_path, 0, item.payload, None))
         elif nic.name != MANAGEMENT_NIC:

@@ -1,4 +1,4 @@
-"""What machines exchange when one joins, and what a gateway reports about its links."""
+"""What machines exchange when one joins, and what an interconnect reports about its links."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ class Welcome(TypedDict):
 
 
 class LinkStatus(TypedDict):
-    """A gateway's view of another machine."""
+    """An interconnect's view of another machine."""
 
     machine: str
     # "direct", "relayed" (through the first machine), or "down".
     route: str
-    # The time since it was last heard from, by this gateway or by the first machine's.
+    # The time since it was last heard from, by this interconnect or by the first machine's.
     silent_s: float
     round_trip_s: float | None
     # Dropped datagrams, by reason.

@@ -1,4 +1,4 @@
-"""Knows from the first machine's gateway which other machines are alive."""
+"""Knows from the first machine's interconnect which other machines are alive."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.host.control.interconnect import InterconnectClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -16,19 +16,19 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.multihost.core.messages import LinkStatus
 
-# How long a machine may take to link after it was admitted, and after the gateway has started.
+# How long a machine may take to link after it was admitted, and after the interconnect has started.
 START_GRACE_S: Final = 15.0
 RECONNECT_GRACE_S: Final = 5.0
-# Allows for the age of the gateway's report, and for frames that were in flight.
+# Allows for the age of the interconnect's report, and for frames that were in flight.
 MARGIN_S: Final = 0.5
 RETRY_S: Final = 0.1
 
 
 class Presence:
-    """Follows the gateway's links; instants are monotonic seconds."""
+    """Follows the interconnect's links; instants are monotonic seconds."""
 
-    def __init__(self, gateway: Path) -> None:
-        self._gateway = gateway
+    def __init__(self, interconnect: Path) -> None:
+        self._interconnect = interconnect
         # When each machine that has a link was last heard from.
         self._heard: dict[str, float] = {}
         # Until when a machine without a link may be about to establish one.
@@ -37,17 +37,17 @@ class Presence:
         self._reported = asyncio.Event()
 
     async def run(self) -> None:
-        """Follow the gateway, also across its restarts, until cancelled."""
+        """Follow the interconnect, also across its restarts, until cancelled."""
         while True:
             with contextlib.suppress(PodwireError, OSError):
-                async with GatewayClient(self._gateway) as gateway:
-                    async for links in gateway.links():
+                async with InterconnectClient(self._interconnect) as interconnect:
+                    async for links in interconnect.links():
                         self.observe(links)
             self._is_following = False
             await asyncio.sleep(RETRY_S)
 
     def observe(self, links: Iterable[LinkStatus]) -> None:
-        """Take note of one report of the gateway."""
+        """Take note of one report of the interconnect."""
         now, heard = time.monotonic(), {}
         for link in links:
             name = link["machine"]

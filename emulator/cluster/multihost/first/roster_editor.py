@@ -82,7 +82,7 @@ class RosterEditor:
         }
 
     async def run(self) -> None:
-        """Follow the gateway until cancelled."""
+        """Follow the interconnect until cancelled."""
         await self._presence.run()
 
     async def _change(self, change: Coroutine[Any, Any, T]) -> T:

@@ -29,4 +29,4 @@ async def _end(plan: ClusterPlan, machine: str) -> None:
         async with asyncio.timeout(END_TIMEOUT_S), SupervisorClient(socket) as member:
             await member.down()
             async for _ in member.roster():
-                """The stream ends with the machine's gateway, which stops after its nodes."""
+                """The stream ends with the machine's interconnect, which stops after its nodes."""

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 RETRY_S: Final = 0.1
 LEAVE_TIMEOUT_S: Final = 2.0
-# How long the gateway of a removed machine may take to dial again and be rejected.
+# How long the interconnect of a removed machine may take to dial again and be rejected.
 REJECTION_TIMEOUT_S: Final = 5.0
 _FORWARDED: Final = (
     SupervisorMethod.ADD_NODE,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.state.sockets import machine_socket
-from podwire.emulator.host.control.gateway import GatewayClient, lost_text
+from podwire.emulator.host.control.interconnect import InterconnectClient, lost_text
 from podwire.emulator.host.control.sharing import SharingClient
 from podwire.emulator.host.sockets.control import DisconnectedError
 
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.control import Call
 
 RETRY_S: Final = 0.1
-GATEWAY_TIMEOUT_S: Final = 3.0
-# The gateway closes a lost machine's streams shortly before it reports the loss.
+INTERCONNECT_TIMEOUT_S: Final = 3.0
+# The interconnect closes a lost machine's streams shortly before it reports the loss.
 REPORT_LAG_S: Final = 0.3
 # Longer than a dead machine takes to count as lost, and shorter than a change's deadline.
 RESPONSIVE_S: Final = 6.0
@@ -35,7 +35,7 @@ class UnreachableError(PodwireError):
 
 
 class Peers:
-    """The other machines, according to the roster and this machine's gateway."""
+    """The other machines, according to the roster and this machine's interconnect."""
 
     def __init__(self, plan: Callable[[], ClusterPlan], on_change: Callable[[], None]) -> None:
         """``on_change`` is called when a machine is lost or returns."""
@@ -84,25 +84,28 @@ class Peers:
         return str(plan.socket("supervisor") if is_own else machine_socket(plan.sockets, machine))
 
     async def follow(self) -> None:
-        """Follow the gateway's links, also across its restarts, until cancelled."""
+        """Follow the interconnect's links, also across its restarts, until cancelled."""
         while True:
             with contextlib.suppress(PodwireError, OSError):
-                async with self._gateway() as gateway:
-                    async for links in gateway.links():
+                async with self._interconnect() as interconnect:
+                    async for links in interconnect.links():
                         self.set_links(links)
             await asyncio.sleep(RETRY_S)
 
     async def release(self) -> None:
-        """Let the gateway carry this machine's packets again."""
+        """Let the interconnect carry this machine's packets again."""
         with contextlib.suppress(PodwireError, OSError):
-            async with asyncio.timeout(GATEWAY_TIMEOUT_S), self._gateway() as gateway:
-                await gateway.release()
+            async with (
+                asyncio.timeout(INTERCONNECT_TIMEOUT_S),
+                self._interconnect() as interconnect,
+            ):
+                await interconnect.release()
 
-    def _gateway(self) -> GatewayClient:
-        return GatewayClient(self._plan().socket("gateway"))
+    def _interconnect(self) -> InterconnectClient:
+        return InterconnectClient(self._plan().socket("gateway"))
 
     def set_links(self, links: list[LinkStatus]) -> None:
-        """Take the gateway's report."""
+        """Take the interconnect's report."""
         self.links = {link["machine"]: link for link in links}
         self._received_at = time.monotonic()
         down = frozenset(link["machine"] for link in links if link["route"] == "down")

@@ -128,7 +128,7 @@ class RemoteView:
         return status
 
     def _stopped_roles(self, machine: str, own: Mapping[str, ComponentState]) -> Iterator[str]:
-        """Describe the gateway and the hub of a live machine, if they have exited."""
+        """Describe the interconnect and the hub of a live machine, if they have exited."""
         for role in SPANNING_ROLES if machine not in self._peers.down else ():
             if machine == self._peers.own:
                 is_ready, last_exit = own[role].ready, own[role].last_exit

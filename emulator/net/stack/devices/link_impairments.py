@@ -27,14 +27,14 @@ class LinkImpairments:
         links: Callable[[int], tuple[Impairment, ...]],
         rng: random.Random,
         *,
-        gateway: Collection[int] = (),
+        boundary: Collection[int] = (),
         incoming: bool = False,
         return_links: Callable[[int], tuple[Impairment, ...]] | None = None,
         by_packet: Callable[[Egress], tuple[Impairment, ...]] | None = None,
     ) -> None:
         """``links`` returns the impairments for an address, ``return_links`` those of the way back.
 
-        A packet to a neighbour with an address in ``gateway`` is for the machine in its header.
+        A packet to a neighbour with an address in ``boundary`` is for the machine in its header.
         With ``incoming`` the device receives the packets, and their source address counts.
         ``by_packet`` returns further impairments, which depend on the packets of a batch.
         """
@@ -42,14 +42,14 @@ class LinkImpairments:
         self._return_links = return_links
         # All links with the same impairment share its rate.
         self._links: dict[Impairment, ImpairedLink] = {}
-        self._gateway = frozenset(gateway)
+        self._boundary = frozenset(boundary)
         self._incoming = incoming
         self._by_packet = by_packet
         self._rng = rng
 
     def affects(self, ip: int) -> bool:
         """Return whether packets to a neighbour may be impaired."""
-        return self._by_packet is not None or ip in self._gateway or bool(self._impairments(ip))
+        return self._by_packet is not None or ip in self._boundary or bool(self._impairments(ip))
 
     def _link(self, impairment: Impairment) -> ImpairedLink:
         link = self._links.get(impairment)
@@ -99,7 +99,7 @@ class LinkImpairments:
         return [(at, item._replace(payload=b"".join(batch))) for at, batch in batches]
 
     def _machine(self, item: Egress) -> int:
-        if not self._incoming and item.dst_ip not in self._gateway:
+        if not self._incoming and item.dst_ip not in self._boundary:
             return item.dst_ip
         source, destination = marked_frame.endpoints(item.payload)
         return source if self._incoming else destination

@@ -1,4 +1,4 @@
-"""The gateway's name server, queried over an emulated network; a fake replaces the host's."""
+"""The boundary stack's name server, queried over an emulated network, with a fake upstream."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.node.gateway import host_resolver
-from podwire.agents.node.gateway.host_resolver import HostResolver
-from podwire.agents.node.gateway.name_server import MAX_WAITING, NameServer
+from podwire.agents.node.boundary import host_resolver
+from podwire.agents.node.boundary.host_resolver import HostResolver
+from podwire.agents.node.boundary.name_server import MAX_WAITING, NameServer
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.stack import StackNetwork

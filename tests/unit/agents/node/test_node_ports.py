@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from podwire.agents.node.gateway import node_ports
-from podwire.agents.node.gateway.early_ports import EarlyPorts
-from podwire.agents.node.gateway.node_ports import NodePorts
+from podwire.agents.node.boundary import node_ports
+from podwire.agents.node.boundary.early_ports import EarlyPorts
+from podwire.agents.node.boundary.node_ports import NodePorts
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.aio.relay import dial_in_task
 from tests.support.waiting import DEADLINE_S, until

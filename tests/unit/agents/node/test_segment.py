@@ -27,9 +27,9 @@ class NodeOnSegment:
     def __init__(self) -> None:
         self.now = 0.0
         self.kernel = Kernel("kube-0", clock=lambda: self.now, rng=random.Random(1))
-        self.gateway = Kernel("outside", clock=lambda: 0.0, rng=random.Random(2))
+        self.boundary = Kernel("outside", clock=lambda: 0.0, rng=random.Random(2))
         self.eth0 = self._nic(self.kernel, NODE, None)
-        beyond = self._nic(self.gateway, GATEWAY, GATEWAY_MAC)
+        beyond = self._nic(self.boundary, GATEWAY, GATEWAY_MAC)
         self.eth0.machine_ip = NODE
         self.eth0.table.subnet = Prefix.of(NODE, 20)
         self.kernel.root.route_replace(Route(Prefix(0, 0), dev="eth0", gateway=GATEWAY))
@@ -40,7 +40,7 @@ class NodeOnSegment:
         self.segment.peer_set(FAR, b"\x02\0\0\0\0\3")
         for ip, mac in ((GATEWAY, GATEWAY_MAC), (NEIGHBOUR, PEER_MAC)):
             self.kernel.root.neigh_replace("eth0", ip, mac)
-        self.gateway.root.neigh_replace("eth0", NODE, self.eth0.mac)
+        self.boundary.root.neigh_replace("eth0", NODE, self.eth0.mac)
 
     def _nic(self, kernel: Kernel, ip: int, mac: bytes | None) -> Underlay:
         kernel.root.link_add("eth0", "underlay", **({} if mac is None else {"mac": mac}))
@@ -117,13 +117,13 @@ def test_packets_for_no_node_are_delivered_to_the_gateway(dst: str) -> None:
 
 def test_the_gateway_answers_packets_whose_ttl_expires() -> None:
     world = NodeOnSegment()
-    world.gateway.root.sysctl["net.ipv4.ip_forward"] = 1
-    world.gateway.root.link_add("wan", "dummy")
-    world.gateway.root.link_set("wan", up=True)
-    world.gateway.root.route_replace(Route(Prefix.parse("10.10.64.0/19"), dev="wan"))
+    world.boundary.root.sysctl["net.ipv4.ip_forward"] = 1
+    world.boundary.root.link_add("wan", "dummy")
+    world.boundary.root.link_set("wan", up=True)
+    world.boundary.root.route_replace(Route(Prefix.parse("10.10.64.0/19"), dev="wan"))
     world.send(FAR, ttl=1)
     assert world.leaves() == []
-    device = world.gateway.root.device("eth0")
+    device = world.boundary.root.device("eth0")
     assert isinstance(device, Underlay)
     (answer,) = device.egress
     time_exceeded = 11
@@ -204,7 +204,7 @@ def test_the_gateway_replies_to_arp_and_routes_after_a_mac_change() -> None:
     world.kernel.root.link_set("eth0", mac=b"\x02\0\0\0\0\x09")
     world.send(FAR)
     assert world.leaves() == []
-    world.segment.deliver_from_gateway()
+    world.segment.deliver_from_boundary()
     (item,) = world.leaves()
     assert (item.dst_ip, ipv4.validate(item.payload)[8]) == (FAR, 63)
 
@@ -215,7 +215,7 @@ def test_a_broadcast_stays_in_the_subnet() -> None:
     (item,) = world.leaves()
     assert item.dst_ip == NEIGHBOUR
     assert marked_frame.parse(item.payload)[1].dst == b"\xff" * 6
-    assert world.gateway.root.link("eth0").rx_packets == 1
+    assert world.boundary.root.link("eth0").rx_packets == 1
 
 
 @pytest.mark.parametrize(("sender", "mac"), [(NEIGHBOUR, PEER_MAC), (FAR, GATEWAY_MAC)])

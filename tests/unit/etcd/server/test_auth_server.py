@@ -18,7 +18,7 @@ from podwire.etcd.core.auth_check import NO_AUTH_CALLS, CallCheck
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.crypto import passwords as auth_hash
 from podwire.etcd.server.crypto.passwords import PasswordHasher
-from podwire.etcd.server.gateway import METHODS
+from podwire.etcd.server.json_api import METHODS
 from podwire.etcd.server.services import Services
 from podwire.etcd.server.streams import STREAMS
 from tests.support.etcd.etcd_auth_calls import (

@@ -50,7 +50,7 @@ async def test_a_v2_form_over_10_mib_is_rejected_as_in_go() -> None:
 
 
 @pytest.mark.slow
-async def test_the_gateways_messages_have_the_limit_of_grpcs() -> None:
+async def test_the_json_apis_messages_have_the_limit_of_grpcs() -> None:
     for size, limit in ((700_000, 100_000), (3_000_000, 1536 * 1024)):
         value = base64.b64encode(bytes(size)).decode()
         body = json.dumps({"key": "YQ==", "value": value}).encode()
@@ -79,9 +79,9 @@ async def test_a_json_stream_in_tiny_chunks_is_limited(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Every chunk causes a new scan of the whole message."""
-    from podwire.etcd.server import gateway
+    from podwire.etcd.server import json_api
 
-    monkeypatch.setattr(gateway, "MAX_SCANNED_VALUES", 1000)
+    monkeypatch.setattr(json_api, "MAX_SCANNED_VALUES", 1000)
     async with memory_etcd() as etcd:
         host, _, port = etcd.endpoint.rpartition(":")
         reader, writer = await asyncio.open_connection(host, int(port))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.etcd.server.gateway import METHODS, ROUTES
+from podwire.etcd.server.json_api import METHODS, ROUTES
 from podwire.etcd.server.long_calls import LONG_CALLS
 from podwire.etcd.server.recipe_calls import RECIPE_CALLS
 from podwire.etcd.server.streams import STREAMS
@@ -20,5 +20,5 @@ def test_every_method_of_a_module_imported_on_use_is_listed() -> None:
     assert {*LONG_CALLS, *RECIPE_CALLS} <= set(STREAMS)
 
 
-def test_the_gateway_has_the_routes_of_the_real_one() -> None:
+def test_the_json_api_has_the_routes_of_the_real_one() -> None:
     assert set(METHODS) - set(ROUTES.values()) == {"/etcdserverpb.Maintenance/HashKV"}

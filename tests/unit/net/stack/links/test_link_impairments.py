@@ -18,7 +18,7 @@ def test_behind_the_gateway_the_ip_header_selects_the_impaired_machine() -> None
     gateway, server, node = 1, 2, 3
     cut = Impairment(100, "cut")
     links = LinkImpairments(
-        lambda ip: (cut,) * (ip == server), random.Random(0), gateway=(gateway, server)
+        lambda ip: (cut,) * (ip == server), random.Random(0), boundary=(gateway, server)
     )
     for neighbour in (gateway, server):
         lost = Egress(neighbour, "carrier", packet(9, server), 0)

@@ -1,4 +1,4 @@
-"""The gateway's name server, which nodes find in their /etc/resolv.conf.
+"""The boundary stack's name server, which nodes find in their /etc/resolv.conf.
 
 It resolves the cluster's hostnames, like the name servers of virtual machines and of Docker.
 External names get REFUSED immediately, so that clients do not wait; with ``externalDNS`` they are
@@ -18,7 +18,7 @@ from podwire.emulator.net.addr import ip_version, pack_ip
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.agents.node.gateway.host_resolver import HostResolver
+    from podwire.agents.node.boundary.host_resolver import HostResolver
     from podwire.emulator.net.aio.stack import StackNetwork, StackServer
     from podwire.emulator.net.aio.stack_transport import StackDatagramTransport
 

@@ -1,4 +1,4 @@
-"""The gateway: the component that makes other machines' nodes and servers appear on this one."""
+"""The interconnect, which makes other machines' nodes and servers appear on this one."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ import contextlib
 import functools
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from podwire.emulator.base.control_methods import GatewayMethod
+from podwire.emulator.base.control_methods import InterconnectMethod
 from podwire.emulator.base.cpython.memory import use_default_tls_buffers
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.open_files import raise_limit
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.cluster.multihost.gateway import stand_ins
-from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-from podwire.emulator.cluster.multihost.gateway.core.services import MACHINES
-from podwire.emulator.cluster.multihost.gateway.datagrams import Datagrams
-from podwire.emulator.cluster.multihost.gateway.host_ports import HostPortExchange
-from podwire.emulator.cluster.multihost.gateway.layout import layout_of, own_host
-from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
-from podwire.emulator.cluster.multihost.gateway.shared_ports import SHARED_ABOVE
-from podwire.emulator.cluster.multihost.gateway.streams import Streams
+from podwire.emulator.cluster.multihost.interconnect import stand_ins
+from podwire.emulator.cluster.multihost.interconnect.core.directory import Directory
+from podwire.emulator.cluster.multihost.interconnect.core.services import MACHINES
+from podwire.emulator.cluster.multihost.interconnect.datagrams import Datagrams
+from podwire.emulator.cluster.multihost.interconnect.host_ports import HostPortExchange
+from podwire.emulator.cluster.multihost.interconnect.layout import layout_of, own_host
+from podwire.emulator.cluster.multihost.interconnect.mesh import Mesh
+from podwire.emulator.cluster.multihost.interconnect.shared_ports import SHARED_ABOVE
+from podwire.emulator.cluster.multihost.interconnect.streams import Streams
 from podwire.emulator.cluster.multihost.link.identity import Identity, read_token
 from podwire.emulator.cluster.multihost.link.listener import listen
 from podwire.emulator.cluster.spec.roster import Roster
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable
 
     from podwire.emulator.cluster.multihost.core.messages import Application, LinkStatus, Welcome
-    from podwire.emulator.cluster.multihost.gateway.core.services import Kind, Offer, Service
+    from podwire.emulator.cluster.multihost.interconnect.core.services import Kind, Offer, Service
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
@@ -51,14 +51,14 @@ async def run(plan: ClusterPlan, env: RoleEnv) -> None:
         roster = Roster.from_json(await anext(rosters))
         try:
             async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-                gateway = Gateway(plan, env, roster, group, stack)
-                await gateway.start()
-                await gateway.follow(rosters)
+                interconnect = Interconnect(plan, env, roster, group, stack)
+                await interconnect.start()
+                await interconnect.follow(rosters)
         except* UsageError as errors:
             raise errors.exceptions[0] from None
 
 
-class Gateway:
+class Interconnect:
     """Assembles the parts, and serves the control socket."""
 
     def __init__(
@@ -108,9 +108,9 @@ class Gateway:
             raise UsageError(problem)
         await self._listen()
         handlers = {
-            GatewayMethod.LINKS: self._links,
-            GatewayMethod.SYNC: self._sync,
-            GatewayMethod.RELEASE: self._release,
+            InterconnectMethod.LINKS: self._links,
+            InterconnectMethod.SYNC: self._sync,
+            InterconnectMethod.RELEASE: self._release,
         }
         control = ControlServer(cast("Any", handlers), self._env.log)
         self._stack.push_async_callback(control.close)

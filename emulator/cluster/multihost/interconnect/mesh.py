@@ -1,4 +1,4 @@
-"""The links of one gateway, and the choice of a link for each other machine.
+"""The links of one interconnect, and the choice of a link for each other machine.
 
 Every machine dials the first.  Two others link directly at their first packet if one can dial the
 other; until then, and otherwise, the first machine relays between them.  It also tells them which

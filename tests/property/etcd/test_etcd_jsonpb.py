@@ -1,4 +1,4 @@
-"""The gateway's JSON: any message round-trips, and any bytes parse or give Go's error message."""
+"""Protobuf as JSON: any message round-trips, and any bytes parse or give Go's error message."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from google.protobuf import json_format
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.etcd.core.encoding import gateway_json, gojson
+from podwire.etcd.core.encoding import gojson, jsonpb
 from podwire.etcd.core.encoding.gojson import GoJsonError, Scanner, UnfinishedError
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.server.gateway import METHODS
+from podwire.etcd.server.json_api import METHODS
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -68,7 +68,7 @@ def test_a_prefix_of_valid_json_is_incomplete_and_never_invalid(value: object, c
 def test_any_bytes_are_parsed_or_rejected_with_a_go_error_message(data: bytes) -> None:
     refusal = ""
     try:
-        gateway_json.fill(pb.TxnRequest(), gojson.parse_document(data))
+        jsonpb.fill(pb.TxnRequest(), gojson.parse_document(data))
     except GoJsonError as error:
         refusal = str(error)
     words = ("invalid ", "unexpected end", "json: cannot ", "exceeded max", "illegal ", "unknown ")
@@ -114,7 +114,7 @@ def test_fields_of_the_wrong_type_raise_only_go_json_errors(
     request, value = case
     message = request()
     with contextlib.suppress(GoJsonError):
-        gateway_json.fill(message, gojson.parse_document(json.dumps(value).encode()))
+        jsonpb.fill(message, gojson.parse_document(json.dumps(value).encode()))
     message.SerializeToString()
 
 
@@ -151,15 +151,15 @@ def test_a_message_round_trips(message: pb.TxnRequest, camel: bool) -> None:
     if camel:
         text = json_format.MessageToJson(message)
     else:
-        text = gateway_json.message_text(message)
+        text = jsonpb.message_text(message)
     again = pb.TxnRequest()
-    gateway_json.fill(again, gojson.parse_document(text.encode()))
+    jsonpb.fill(again, gojson.parse_document(text.encode()))
     assert again == message
 
 
 @given(st.binary(max_size=12).map(lambda data: data.replace(b'"', b"")))
 def test_base64_is_wrong_exactly_where_it_cannot_be_decoded(text: bytes) -> None:
-    at = gateway_json.wrong_at(text)
+    at = jsonpb.wrong_at(text)
     assert at is None or 0 <= at <= len(text)
 
 

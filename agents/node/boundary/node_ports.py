@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Iterable
 
+    from podwire.agents.node.boundary.early_ports import EarlyPorts
     from podwire.agents.node.core.published import PublishedPort
-    from podwire.agents.node.gateway.early_ports import EarlyPorts
     from podwire.emulator.host.sockets.peer_uid import Senders
     from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -47,7 +47,7 @@ class NodePorts:
 
     def __init__(
         self,
-        gateway: StackNetwork,
+        boundary: StackNetwork,
         *,
         node_ip: str,
         host: str,
@@ -65,7 +65,7 @@ class NodePorts:
         self._guard = guard or PeerUidCheck(log)
         self._is_node = is_node
         self._guarded: frozenset[tuple[str, int]] = frozenset()
-        self._gateway = gateway
+        self._boundary = boundary
         self._node_ip = node_ip
         self._node_ip6 = node_ip6
         self._ipv6_only: frozenset[tuple[str, int]] = frozenset()
@@ -82,7 +82,7 @@ class NodePorts:
         # Ports that are open at another number.
         self._moved: dict[tuple[str, int], int] = {}
         self._relays = Relays(log)
-        self._sockets = HostSockets(gateway.loop)
+        self._sockets = HostSockets(boundary.loop)
         # Called with the protocol and real port of each open socket, and whether it is guarded.
         self.on_applied: Callable[[list[tuple[str, int, bool]]], None] | None = None
 
@@ -193,7 +193,7 @@ class NodePorts:
         self, protocol: str, port: int, host: str, real_port: int, senders: Senders | None = None
     ) -> Listener:
         """Let clients of a real address reach a port of the node."""
-        loop = self._gateway.loop
+        loop = self._boundary.loop
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
@@ -201,7 +201,7 @@ class NodePorts:
             return await self._serve(port, self._guard.for_all().listen(host, real_port, "a port"))
         if protocol == "udp":
             transport, _ = await loop.create_datagram_endpoint(
-                lambda: _UdpPort(self._gateway, lambda: self._target(protocol, port), senders),
+                lambda: _UdpPort(self._boundary, lambda: self._target(protocol, port), senders),
                 local_addr=(host, real_port),
             )
             return transport
@@ -209,7 +209,7 @@ class NodePorts:
 
     async def _serve(self, port: int, listener: Any) -> Listener:
         """Relay the connections of a bound socket, which is simulated in virtual time."""
-        key, start_connection = ("tcp", port), self._gateway.start_connection
+        key, start_connection = ("tcp", port), self._boundary.start_connection
         ipv4, ipv6 = (
             endpoint_of((ip or self._node_ip, port)) for ip in (self._node_ip, self._node_ip6)
         )
@@ -222,16 +222,16 @@ class NodePorts:
         factory = self._relays.factory_without_tasks(start, f"nodePort {port}")
         if isinstance(listener, socket.socket):
             return self._sockets.serve(listener, factory)
-        return await self._gateway.loop.create_server(factory, sock=listener)
+        return await self._boundary.loop.create_server(factory, sock=listener)
 
 
 class _UdpPort(asyncio.DatagramProtocol):
     """Gives each real client its own emulated socket, so that replies reach the right one."""
 
     def __init__(
-        self, gateway: StackNetwork, target: Callable[[], tuple[str, int]], senders: Senders | None
+        self, boundary: StackNetwork, target: Callable[[], tuple[str, int]], senders: Senders | None
     ) -> None:
-        self._gateway = gateway
+        self._boundary = boundary
         self._target = target
         self._senders = senders
         self._clients: dict[tuple[str, int], _UdpClient] = {}
@@ -259,7 +259,7 @@ class _UdpPort(asyncio.DatagramProtocol):
         client.send(data)
 
     async def _dial(self, client: _UdpClient) -> None:
-        await self._gateway.create_datagram_endpoint(lambda: client, remote_addr=self._target())
+        await self._boundary.create_datagram_endpoint(lambda: client, remote_addr=self._target())
 
     def connection_lost(self, exc: Exception | None) -> None:
         for dial in self._dials:

@@ -1,4 +1,4 @@
-"""The JSON gateway compared with the real etcd's, response by response."""
+"""The JSON API compared with the real etcd's, response by response."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 # Method, path and body of a request a line, made one after another.  Changes of unknown members
 # are not among them: the real one at times never answers those.
-CASES = (Path(__file__).parent / "gateway_cases.txt").read_text().splitlines()
+CASES = (Path(__file__).parent / "json_api_cases.txt").read_text().splitlines()
 ANSWER_TIMEOUT_S = 60.0
 needs_distro = pytest.mark.skipif(distro_binary("etcd") is None, reason=NO_DISTRO)
 

@@ -1,4 +1,4 @@
-"""The gateway stack: a node's gateway, and the servers that have no emulated kernel.
+"""The boundary stack: a node's default gateway, and the servers that have no emulated kernel.
 
 Each node has a second small kernel on the segment of ``eth0``.  It has the gateway's address, from
 which programs on the host connect to NodePorts, and the addresses of the API server and etcd, whose
@@ -18,8 +18,8 @@ import functools
 import logging
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.gateway.host_resolver import HostResolver
-from podwire.agents.node.gateway.name_server import NameServer
+from podwire.agents.node.boundary.host_resolver import HostResolver
+from podwire.agents.node.boundary.name_server import NameServer
 from podwire.agents.node.segment import Segment
 from podwire.emulator.net.addr import IP_MAX, Prefix, any_address, format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 
-class GatewayStack:
-    """The gateway's kernel, its relays, and the ``segment`` that connects it to the node."""
+class BoundaryStack:
+    """The second kernel, its relays, and the ``segment`` that connects it to the node."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class GatewayStack:
                 self.segment.add_server(ip, relay.port, config.topology.by_address[ip].nic.mac)
         loop = asyncio.get_running_loop()
         self._driver = KernelDriver(
-            self._kernel, loop=loop, drain=self.segment.deliver_from_gateway
+            self._kernel, loop=loop, drain=self.segment.deliver_from_boundary
         )
         self.network = StackNetwork(root, loop)
         resolver = HostResolver.of(config.external_dns) if config.external_dns else None

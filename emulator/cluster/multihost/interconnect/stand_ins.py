@@ -1,4 +1,4 @@
-"""The sockets that a gateway holds at the addresses of other machines' nodes and servers."""
+"""The sockets that an interconnect holds at the addresses of other machines' nodes and servers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from podwire.emulator.base.open_files import soft_limit
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.cluster.multihost.gateway.core.services import Layout, Offer, Service
+    from podwire.emulator.cluster.multihost.interconnect.core.services import Layout, Offer, Service
     from podwire.emulator.host.role import RoleEnv
 
     # Opens the stand-in for a machine's service, and returns the function that closes it.

@@ -1,4 +1,4 @@
-"""The header that accompanies a datagram between gateways."""
+"""The header that accompanies a datagram between interconnects."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ import socket
 import struct
 from typing import Final
 
-from podwire.emulator.cluster.multihost.gateway.senders import IP_PKTINFO
+from podwire.emulator.cluster.multihost.interconnect.senders import IP_PKTINFO
 from podwire.emulator.host.sockets.listener import BACKLOG
 from podwire.emulator.net.udp.underlay_socket import (
     RECEIVE_BUFFER,

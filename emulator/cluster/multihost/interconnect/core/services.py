@@ -1,7 +1,7 @@
 """What a machine offers to the others.
 
-The other machines hold a stand-in for each ``Service``, and the machine's own gateway connects to
-nothing else.
+The other machines hold a stand-in for each ``Service``, and the machine's own interconnect connects
+to nothing else.
 """
 
 from __future__ import annotations

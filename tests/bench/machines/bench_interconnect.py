@@ -1,6 +1,6 @@
 """TCP between pods of two machines, against pods of one machine in the same cluster.
 
-``python -m tests.bench.machines.bench_gateway [--network NAME] [--seconds N] [--rounds N]``
+``python -m tests.bench.machines.bench_interconnect [--network NAME] [--seconds N] [--rounds N]``
 
 The machines are network namespaces, so this needs root.  The sender's node starts before the
 other machine joins.  Target: at least 0.3 times the rate on one machine.

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.tcp import set_md5
 from podwire.emulator.base.open_files import is_exhausted
-from podwire.emulator.cluster.multihost.gateway.core.services import Service, supervisor_of
-from podwire.emulator.cluster.multihost.gateway.senders import TTL
-from podwire.emulator.cluster.multihost.gateway.shared_ports import bind_shared
+from podwire.emulator.cluster.multihost.interconnect.core.services import Service, supervisor_of
+from podwire.emulator.cluster.multihost.interconnect.senders import TTL
+from podwire.emulator.cluster.multihost.interconnect.shared_ports import bind_shared
 from podwire.emulator.cluster.multihost.link.streams import splice
 from podwire.emulator.host.sockets.listener import UnixListener, listen_tcp
 from podwire.emulator.host.sockets.peer_uid import endpoint
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-    from podwire.emulator.cluster.multihost.gateway.core.services import Keys, Offer
-    from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+    from podwire.emulator.cluster.multihost.interconnect.core.directory import Directory
+    from podwire.emulator.cluster.multihost.interconnect.core.services import Keys, Offer
+    from podwire.emulator.cluster.multihost.interconnect.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.host.role import RoleEnv
 
@@ -44,7 +44,7 @@ _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class Streams:
-    """The TCP and Unix half of a gateway."""
+    """The TCP and Unix half of an interconnect."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Files in which a node describes its host sockets to the gateway of a cluster on many machines."""
+"""Files in which a node describes its host sockets to the interconnect of its machine."""
 
 from __future__ import annotations
 

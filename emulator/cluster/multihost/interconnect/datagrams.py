@@ -8,15 +8,15 @@ import socket
 import time
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.multihost.gateway.core.envelope import (
+from podwire.emulator.cluster.multihost.interconnect.core.envelope import (
     REPLY,
     REQUEST,
     UNDERLAY,
     Envelope,
 )
-from podwire.emulator.cluster.multihost.gateway.core.services import Service
-from podwire.emulator.cluster.multihost.gateway.senders import Senders
-from podwire.emulator.cluster.multihost.gateway.shared_ports import bind_shared, receive_shared
+from podwire.emulator.cluster.multihost.interconnect.core.services import Service
+from podwire.emulator.cluster.multihost.interconnect.senders import Senders
+from podwire.emulator.cluster.multihost.interconnect.shared_ports import bind_shared, receive_shared
 from podwire.emulator.net.udp.held_ports import HeldPorts
 from podwire.emulator.net.udp.underlay import MAX_RECEIVES_PER_TURN, SOURCE_SOCKETS
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
@@ -24,9 +24,9 @@ from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-    from podwire.emulator.cluster.multihost.gateway.core.services import Offer
-    from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+    from podwire.emulator.cluster.multihost.interconnect.core.directory import Directory
+    from podwire.emulator.cluster.multihost.interconnect.core.services import Offer
+    from podwire.emulator.cluster.multihost.interconnect.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.host.sockets import peer_uid
     from podwire.emulator.net.udp.underlay_socket import Batch
@@ -49,7 +49,7 @@ UNDELIVERABLE: Final = "cannot be delivered"
 
 
 class Datagrams:
-    """The UDP half of a gateway."""
+    """The UDP half of an interconnect."""
 
     def __init__(
         self, mesh: Mesh, directory: Directory, guard: peer_uid.PeerUidCheck, own_host: str

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubeproxy.core.ruleset import NodePort
     from podwire.agents.kubeproxy.daemon import ExternalPort
-    from podwire.agents.node.gateway.early_ports import EarlyPorts
-    from podwire.agents.node.gateway.node_ports import NodePorts
+    from podwire.agents.node.boundary.early_ports import EarlyPorts
+    from podwire.agents.node.boundary.node_ports import NodePorts
 
 
 class HostPorts:

@@ -1,4 +1,4 @@
-"""The JSON gateway: every method of every service under /v3/, like grpc-gateway.
+"""The JSON API: every method of every service under /v3/, like grpc-gateway.
 
 A unary call returns one JSON object.  A streaming call reads consecutive JSON objects from the body
 and returns a line ``{"result":…}`` per message.  Source: etcd api/etcdserverpb/gw, grpc-gateway
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from aiohttp import web
 from google.protobuf import message_factory
 
-from podwire.etcd.core.encoding import gateway_json, gojson
+from podwire.etcd.core.encoding import gojson, jsonpb
 from podwire.etcd.core.encoding.gojson import GoJsonError
 from podwire.etcd.core.errors import TOO_MANY_REQUESTS, Code, EtcdError
 from podwire.etcd.core.pb import rpc_pb2, v3election_pb2, v3lock_pb2
@@ -115,7 +115,7 @@ _METADATA: Final = {"Grpc-Metadata-Content-Type": "application/grpc"}
 
 
 def _credentials_of(request: web.BaseRequest) -> Credentials:
-    """The gateway accepts only tokens: a client certificate may be a proxy's."""
+    """The JSON API accepts only tokens: a client certificate may be a proxy's."""
     token = request.headers.get("Grpc-Metadata-Token") or request.headers.get("Authorization")
     return Credentials(token)
 
@@ -143,7 +143,7 @@ METHODS: Final[dict[str, _Method]] = {
 
 
 class _Call:
-    """A call from the gateway: a stream's ``Reply`` and a member's ``Caller``."""
+    """A call from the JSON API: a stream's ``Reply`` and a member's ``Caller``."""
 
     def __init__(self, member: Member, auth: AuthService, credentials: Credentials) -> None:
         self._member = member
@@ -255,7 +255,7 @@ class _Body:
         value = gojson.tree(self._data[start:end])
         self._data = self._data[end:]
         message = method.request()
-        gateway_json.fill(message, value)
+        jsonpb.fill(message, value)
         if message.ByteSize() > self._max_message:
             raise EtcdError(
                 Code.RESOURCE_EXHAUSTED,
@@ -265,7 +265,7 @@ class _Body:
         return message
 
 
-class Gateway:
+class JsonApi:
     """The paths under /v3/ of one member."""
 
     def __init__(self, member: Member, services: Services, cors: dict[str, str]) -> None:
@@ -295,7 +295,7 @@ class Gateway:
             payload = await self._unary(name, message, _credentials_of(request))
         except EtcdError as error:
             return self._error_response(error)
-        text = gateway_json.message_text(method.response.FromString(payload))
+        text = jsonpb.message_text(method.response.FromString(payload))
         return self._json(HTTPStatus.OK, text, _METADATA)
 
     def _plain(self) -> dict[str, str]:
@@ -379,7 +379,7 @@ class Gateway:
         try:
             async with asyncio.TaskGroup() as group:
                 feeding = group.create_task(
-                    self._feed(call, stream, method, first, body), name="etcd.gateway"
+                    self._feed(call, stream, method, first, body), name="etcd.json_api"
                 )
                 await self._forward(call, method, request, response)
                 feeding.cancel()
@@ -441,7 +441,7 @@ class Gateway:
                 response.headers.update(_METADATA)
                 await response.prepare(request)
             message = method.response.FromString(payload)
-            line = f'{{"result":{gateway_json.message_text(message)}}}\n'
+            line = f'{{"result":{jsonpb.message_text(message)}}}\n'
             await response.write(line.encode())
         if not response.prepared:
             await response.prepare(request)

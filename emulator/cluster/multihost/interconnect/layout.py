@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.multihost.gateway.core.services import Layout, Offer, Service
+from podwire.emulator.cluster.multihost.interconnect.core.services import Layout, Offer, Service
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, LAPTOP
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT
 from podwire.emulator.cluster.spec.roster import RosterNode
@@ -44,5 +44,5 @@ def layout_of(plan: ClusterPlan) -> Layout:
 
 
 def own_host(plan: ClusterPlan) -> str:
-    """Return the gateway's address in the cluster's loopback range."""
+    """Return the interconnect's address in the cluster's loopback range."""
     return f"127.{plan.loopback_range}.0.2"

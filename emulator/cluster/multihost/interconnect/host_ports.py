@@ -1,7 +1,7 @@
 """Tells all machines which ports each node has opened for programs on the host.
 
-A node lists them in a file (``agents/node/gateway/port_list.py``), which outlives a restart of the
-gateway.  Each gateway sends its nodes' lists to the first machine, which passes them on.
+A node lists them in a file (``agents/node/boundary/port_list.py``), which outlives a restart of the
+interconnect.  Each interconnect sends its nodes' lists to the first machine, which passes them on.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.agents.node.gateway.port_list import KEYS, PORTS
-from podwire.emulator.cluster.multihost.gateway.core.services import parse_ports
+from podwire.agents.node.boundary.port_list import KEYS, PORTS
+from podwire.emulator.cluster.multihost.interconnect.core.services import parse_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-    from podwire.emulator.cluster.multihost.gateway.core.services import HostPorts, Keys
-    from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+    from podwire.emulator.cluster.multihost.interconnect.core.directory import Directory
+    from podwire.emulator.cluster.multihost.interconnect.core.services import HostPorts, Keys
+    from podwire.emulator.cluster.multihost.interconnect.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
 
     T = TypeVar("T")

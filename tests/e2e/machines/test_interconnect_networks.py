@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
-from podwire.emulator.cluster.multihost.gateway.stand_ins import RESERVED_FILES
+from podwire.emulator.cluster.multihost.interconnect.stand_ins import RESERVED_FILES
 from tests.support.cluster.diagnosis import pod, service
 from tests.support.harness import wait_for
 from tests.support.machines import Host, Hosts
@@ -137,7 +137,7 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None
             "spec": {"nodeMeshPassword": password},
         },
     )
-    # Both sockets of the connection between b's node and its gateway.
+    # Both sockets of the connection between b's node and its interconnect.
     signed = ["ss", "-tniH", "state", "established", "( sport = 1790 or dport = 1790 )"]
     wait_for("signed connections", lambda: b.run(signed).out.count("md5keys") == 2)
     wait_for("the session is back", lambda: count("Established", "protocols") == 1)

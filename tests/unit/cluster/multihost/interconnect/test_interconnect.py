@@ -1,4 +1,4 @@
-"""A first machine's gateway; the test plays its nodes, and two other machines on bare links."""
+"""A first machine's interconnect; the test plays its nodes and two machines on bare links."""
 
 import asyncio
 import contextlib
@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from podwire.agents.node.gateway.port_list import PORTS, PortList
+from podwire.agents.node.boundary.port_list import PORTS, PortList
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.nodes import node_configs
-from podwire.emulator.cluster.multihost.gateway import component, host_ports, stand_ins
-from podwire.emulator.cluster.multihost.gateway.component import Gateway
-from podwire.emulator.cluster.multihost.gateway.core.envelope import UNDERLAY, Envelope
-from podwire.emulator.cluster.multihost.gateway.layout import layout_of
+from podwire.emulator.cluster.multihost.interconnect import component, host_ports, stand_ins
+from podwire.emulator.cluster.multihost.interconnect.component import Interconnect
+from podwire.emulator.cluster.multihost.interconnect.core.envelope import UNDERLAY, Envelope
+from podwire.emulator.cluster.multihost.interconnect.layout import layout_of
 from podwire.emulator.cluster.multihost.link import enrollment
 from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial
 from podwire.emulator.cluster.multihost.link.identity import Identity
@@ -26,7 +26,7 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import Membership, make_plan
 from podwire.emulator.cluster.spec.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.state.credentials import Credentials
-from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.host.control.interconnect import InterconnectClient
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.core.peer_uid import PeerAdmission
 from podwire.emulator.net.udp.held_ports import hold_port
@@ -68,10 +68,10 @@ class Lab:
                 yield (await self.rosters.get()).to_json()
 
         async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-            gateway = Gateway(self.plan, self.env, self.roster, group, stack)
-            await gateway.start()
+            interconnect = Interconnect(self.plan, self.env, self.roster, group, stack)
+            await interconnect.start()
             ready.set()
-            await gateway.follow(rosters())
+            await interconnect.follow(rosters())
 
     async def link(self, name):
         def attach(link):
@@ -86,7 +86,7 @@ class Lab:
     async def until_status(self, name, condition):
         async with (
             asyncio.timeout(30),
-            GatewayClient(self.plan.socket("gateway")) as client,
+            InterconnectClient(self.plan.socket("gateway")) as client,
             contextlib.aclosing(client.links()) as reports,
         ):
             async for report in reports:
@@ -212,7 +212,7 @@ async def test_a_removed_machine_loses_its_link_and_its_stand_ins(lab):
     link = await lab.link("b")
     first, _, last = lab.roster.members
     lab.rosters.put_nowait(Roster(2, (first, last)))
-    async with GatewayClient(lab.plan.socket("gateway")) as client:
+    async with InterconnectClient(lab.plan.socket("gateway")) as client:
         await client.sync(2)
     assert not lab.plan.socket("node-b").exists()
     assert "no longer valid" in await link.wait_closed()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.multihost.gateway.core.services import host_services
+from podwire.emulator.cluster.multihost.interconnect.core.services import host_services
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.multihost.gateway.core.services import (
+    from podwire.emulator.cluster.multihost.interconnect.core.services import (
         HostPorts,
         Layout,
         Offer,

@@ -1,1 +1,0 @@
-"""The gateway stack: how a node reaches the host, and how the host reaches the node."""

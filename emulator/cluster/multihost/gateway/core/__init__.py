@@ -1,1 +1,0 @@
-"""The decisions of a gateway, without I/O."""

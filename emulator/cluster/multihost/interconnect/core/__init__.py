@@ -1,0 +1,1 @@
+"""The decisions of an interconnect, without I/O."""
