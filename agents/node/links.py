@@ -77,7 +77,7 @@ class Links:
         """Return whether packets to or from a machine suffer anything."""
         return bool((self._faults or self._topology) and (self.incoming(ip) or self.outgoing(ip)))
 
-    def is_deaf_to(self, ip: int) -> bool:
+    def drops_all_from(self, ip: int) -> bool:
         """Return whether all packets from a machine are lost."""
         return bool(self._faults) and any(each.loss == 100 for each in self.incoming(ip))
 

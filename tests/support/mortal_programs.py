@@ -94,13 +94,13 @@ class Program:
             loop.add_reader(sock, lambda: self.obey(sock.recv(1), sock.send))
             await asyncio.Event().wait()
 
-    async def deaf_stream(self) -> None:
+    async def nonreading_stream(self) -> None:
         _, writer = await asyncio.open_connection(*self.peer)
         writer.transport.pause_reading()  # type: ignore[attr-defined]
         writer.write(GREETING)
         await asyncio.Event().wait()
 
-    async def deaf_thread(self) -> None:
+    async def nonreading_thread(self) -> None:
         with await asyncio.to_thread(socket.create_connection, self.peer) as sock:
             await asyncio.to_thread(sock.sendall, GREETING)
             await asyncio.Event().wait()

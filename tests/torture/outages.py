@@ -22,7 +22,7 @@ WITHDRAWN_S: Final = 50.0
 ASK_EVERY_S: Final = 0.02
 
 
-class Story(NamedTuple):
+class Scenario(NamedTuple):
     """A fault in a calm cluster, and what it may cost."""
 
     name: str
@@ -34,11 +34,13 @@ class Story(NamedTuple):
 
 
 VICTIM: Final = NODES[1]
-STORIES: Final = (
-    Story("kill -9 of a node", Fault(2, "kill", VICTIM), 8, own_s=0.5, others_s=0.5),
-    Story("kill -9 of etcd", Fault(2, "kill", "etcd"), 6, own_s=0, others_s=0),
-    Story("kill -9 of the control plane", Fault(2, "kill", "controlplane"), 8, own_s=0, others_s=0),
-    Story("90 s of SIGSTOP of a node", Fault(2, "suspend", VICTIM, 90), 100, 90.5, WITHDRAWN_S),
+SCENARIOS: Final = (
+    Scenario("kill -9 of a node", Fault(2, "kill", VICTIM), 8, own_s=0.5, others_s=0.5),
+    Scenario("kill -9 of etcd", Fault(2, "kill", "etcd"), 6, own_s=0, others_s=0),
+    Scenario(
+        "kill -9 of the control plane", Fault(2, "kill", "controlplane"), 8, own_s=0, others_s=0
+    ),
+    Scenario("90 s of SIGSTOP of a node", Fault(2, "suspend", VICTIM, 90), 100, 90.5, WITHDRAWN_S),
 )
 
 
@@ -47,32 +49,34 @@ def outage(requests: Iterable[Request], fault: Fault) -> float:
     return max((each.at - fault.at for each in requests if each.problem), default=0.0)
 
 
-async def tell(story: Story, network: str) -> bool:
+async def run_scenario(scenario: Scenario, network: str) -> bool:
     """Run a scenario and print its outage; return False if that is too long."""
-    storm = Storm([story.fault], network, story.seconds, writes=False, ask_every_s=ASK_EVERY_S)
+    storm = Storm(
+        [scenario.fault], network, scenario.seconds, writes=False, ask_every_s=ASK_EVERY_S
+    )
     problems = await storm.run()
-    own = [each for each in storm.requests if each.asked == story.fault.target]
-    others = [each for each in storm.requests if each.asked != story.fault.target]
-    own_s, others_s = outage(own, story.fault), outage(others, story.fault)
+    own = [each for each in storm.requests if each.asked == scenario.fault.target]
+    others = [each for each in storm.requests if each.asked != scenario.fault.target]
+    own_s, others_s = outage(own, scenario.fault), outage(others, scenario.fault)
     lost = sum(bool(each.problem) for each in storm.requests)
     print(
-        f"{network}: {story.name}: away {own_s:.2f} s on it and {others_s:.2f} s elsewhere; "
+        f"{network}: {scenario.name}: away {own_s:.2f} s on it and {others_s:.2f} s elsewhere; "
         f"{lost} of {len(storm.requests)} requests lost",
         *problems,
         sep="\n  ",
         flush=True,
     )
-    return not problems and own_s <= story.own_s and others_s <= story.others_s
+    return not problems and own_s <= scenario.own_s and others_s <= scenario.others_s
 
 
 def main() -> int:
     """Returns 1 if a Service was away for too long."""
     parser = argparse.ArgumentParser(prog="python -m tests.torture.outages", description=__doc__)
     parser.add_argument("--network", choices=NETWORKS, default=NETWORKS[0])
-    parser.add_argument("--story", type=int, choices=range(len(STORIES)), help="only this one")
+    parser.add_argument("--scenario", type=int, choices=range(len(SCENARIOS)), help="only this one")
     args = parser.parse_args()
-    stories = STORIES if args.story is None else STORIES[args.story : args.story + 1]
-    kept = [asyncio.run(tell(story, args.network)) for story in stories]
+    scenarios = SCENARIOS if args.scenario is None else SCENARIOS[args.scenario : args.scenario + 1]
+    kept = [asyncio.run(run_scenario(scenario, args.network)) for scenario in scenarios]
     return 0 if all(kept) else 1
 
 

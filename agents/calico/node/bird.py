@@ -339,9 +339,13 @@ class NodeBird(WireSpeaker):
         """Let sessions over the host's network fall silent whose links were cut."""
         if self._daemon is None or self._links is None:
             return
-        is_deaf_to = self._links.is_deaf_to
+        drops_all_from = self._links.drops_all_from
         self._daemon.set_silent(
-            {host for host, ip in self._by_host.items() if is_deaf_to(self._ipv4_of.get(ip, ip))}
+            {
+                host
+                for host, ip in self._by_host.items()
+                if drops_all_from(self._ipv4_of.get(ip, ip))
+            }
         )
 
     def _bfd_host_of(self, ip: int) -> str | None:

@@ -195,7 +195,7 @@ class Handlers:
         """Reset the TCP connections with the node ``ip``, whose kernel died with its programs."""
         ip6, died_at = call.param("ip6", str, ""), call.param("died_at", float)
         ip = parse_address(ip6) if ip6 else call.param("ip", int)
-        if not self._uplink.links.is_deaf_to(ip):
+        if not self._uplink.links.drops_all_from(ip):
             for name in self._kernel.netns_names():
                 self._kernel.netns(name).sockets.forget_host(ip, died_at)
 

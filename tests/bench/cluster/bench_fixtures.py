@@ -204,7 +204,7 @@ def death_of_a_node() -> None:
     """Print what 340 s of virtual time take, in which the pods of a dead node move."""
     taken = []
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with Cluster(nodes=3, time="virtual") as cluster:
             await cluster.apply(WEB)
             await cluster.wait("deployment/web")
@@ -215,7 +215,7 @@ def death_of_a_node() -> None:
                 taken.append(time.process_time() - began_at)
 
     for seed in range(ROUNDS):
-        podwire.run(story, time="virtual", seed=seed)
+        podwire.run(scenario, time="virtual", seed=seed)
     middle = statistics.median(taken)
     print(f"virtual time, a node's death until its pods run elsewhere: {middle:.2f} s")
 

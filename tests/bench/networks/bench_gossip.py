@@ -164,13 +164,13 @@ def cut_links(count: int, tries: int) -> list[float]:
     """Seconds of each try."""
     network = load_spec("network: {type: gossip}").network
 
-    async def story(world: World) -> list[float]:
+    async def scenario(world: World) -> list[float]:
         with tempfile.TemporaryDirectory() as root:
             nodes = await start_nodes(world, network, Path(root), count=count)
             await asyncio.sleep(3)
             return [await cut_link(world, nodes, world.rng(f"try {n}")) for n in range(tries)]
 
-    return simulate(story)
+    return simulate(scenario)
 
 
 async def cut_link(world: World, nodes: list[SimulatedNode], rng: random.Random) -> float:

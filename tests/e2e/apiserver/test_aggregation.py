@@ -47,23 +47,23 @@ roleRef:
   name: extension-apiserver-authentication-reader
 subjects: [{{kind: ServiceAccount, name: wardle, namespace: default}}]
 """
-DEAF = """
+CLOSED = """
 apiVersion: v1
 kind: Service
-metadata: {name: deaf}
+metadata: {name: closed}
 spec:
   selector: {app: wardle}
   ports: [{port: 443, targetPort: 5}]
 ---
 apiVersion: apiregistration.k8s.io/v1
 kind: APIService
-metadata: {name: v1.deaf.example.com}
+metadata: {name: v1.closed.example.com}
 spec:
-  group: deaf.example.com
+  group: closed.example.com
   version: v1
   groupPriorityMinimum: 1000
   versionPriority: 15
-  service: {namespace: default, name: deaf}
+  service: {namespace: default, name: closed}
   insecureSkipTLSVerify: true
 """
 
@@ -129,7 +129,7 @@ async def test_an_extension_server_is_a_part_of_the_cluster(tmp_path: Path) -> N
             await check_kubectl(kubectl)
             await check_users(kubectl, wardle)
             await check_controllers(kubectl, wardle)
-            await check_deaf_server(kubectl)
+            await check_closed_server(kubectl)
         gone = "--for=jsonpath={.status.conditions[0].reason}=ServiceNotFound"
         await kubectl("wait", f"apiservice/{NAME}", gone, "--timeout=60s")
         await check_without_server(kubectl)
@@ -190,13 +190,13 @@ async def check_controllers(kubectl: Kubectl, wardle: Wardle) -> None:
     await kubectl("wait", "--for=delete", "configmap/owned", "--timeout=30s")
 
 
-async def check_deaf_server(kubectl: Kubectl) -> None:
+async def check_closed_server(kubectl: Kubectl) -> None:
     """This Service points to a closed port in the same pod."""
-    await kubectl("apply", "-f", "-", stdin=DEAF)
+    await kubectl("apply", "-f", "-", stdin=CLOSED)
     refused = "--for=jsonpath={.status.conditions[0].reason}=FailedDiscoveryCheck"
-    await kubectl("wait", "apiservice/v1.deaf.example.com", refused, "--timeout=60s")
+    await kubectl("wait", "apiservice/v1.closed.example.com", refused, "--timeout=60s")
     why = ("-o", "jsonpath={.status.conditions[0].message}")
-    message = await kubectl("get", "apiservice", "v1.deaf.example.com", *why)
+    message = await kubectl("get", "apiservice", "v1.closed.example.com", *why)
     assert re.fullmatch(r".*: dial tcp 10\.2\.\d+\.\d+:5: connect: connection refused", message)
 
 

@@ -86,7 +86,7 @@ async def until(condition: Callable[[], bool], within_s: float = 30.0) -> None:
 def supervise(
     tmp_path: Path,
     run_child: Callable[[Child], int],
-    story: Callable[[Supervisor], object] | None,
+    scenario: Callable[[Supervisor], object] | None,
     preparations: Preparations | None = None,
     credentials: Callable[[], Awaitable[None]] | None = None,
 ) -> list[Step]:
@@ -105,9 +105,9 @@ def supervise(
         )
         async with asyncio.TaskGroup() as group:
             group.create_task(supervisor.run(up.set))
-            if story is not None:
+            if scenario is not None:
                 await up.wait()
-                outcome = story(supervisor)
+                outcome = scenario(supervisor)
                 assert asyncio.iscoroutine(outcome)
                 await outcome
                 supervisor.stop()
@@ -122,7 +122,7 @@ def supervise(
 def test_all_components_start_with_etcd_first_and_exit_when_stopped(tmp_path: Path) -> None:
     pids: list[int] = []
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         status = supervisor.status()
         assert status["up"]
         pids.extend(node["pid"] for node in status["nodes"])
@@ -130,7 +130,7 @@ def test_all_components_start_with_etcd_first_and_exit_when_stopped(tmp_path: Pa
         assert all(node["ready"] for node in status["nodes"])
         assert all(map(alive, pids))
 
-    progress = supervise(tmp_path, idle_child, story)
+    progress = supervise(tmp_path, idle_child, scenario)
     assert progress[0] == (0, 2, "controlplane and 2 more")
     assert progress[-1] == (2, 2, "")
     assert not any(map(alive, pids))
@@ -138,7 +138,7 @@ def test_all_components_start_with_etcd_first_and_exit_when_stopped(tmp_path: Pa
 
 
 def test_a_killed_component_restarts_and_is_counted(tmp_path: Path) -> None:
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         node = supervisor.components["node-1"]
         first = node.pid
         os.kill(first, signal.SIGKILL)
@@ -146,7 +146,7 @@ def test_a_killed_component_restarts_and_is_counted(tmp_path: Path) -> None:
         assert (node.restarts, node.last_exit) == (1, "killed by SIGKILL")
         assert supervisor.components["node-0"].restarts == 0
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 @pytest.fixture
@@ -163,7 +163,7 @@ def without_leases(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("without_leases")
 def test_nodes_join_and_leave_at_the_same_time(tmp_path: Path) -> None:
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         def names() -> list[str]:
             return [node["name"] for node in supervisor.status()["nodes"]]
 
@@ -184,12 +184,12 @@ def test_nodes_join_and_leave_at_the_same_time(tmp_path: Path) -> None:
             "node-1 is the only node",
         ]
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 @pytest.mark.usefixtures("without_leases")
 def test_a_node_leaves_although_the_caller_does_not_wait(tmp_path: Path) -> None:
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         async with ControlClient(str(tmp_path / "run" / "supervisor.sock")) as client:
             leaving = asyncio.create_task(client.call("remove_node", node="node-0"))
             await until(lambda: supervisor.components["node-0"].is_leaving)
@@ -198,7 +198,7 @@ def test_a_node_leaves_although_the_caller_does_not_wait(tmp_path: Path) -> None
         await until(lambda: not (tmp_path / "nodes" / "node-0").exists())
 
     (tmp_path / "nodes" / "node-0").mkdir(parents=True)
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 def test_a_component_healed_twice_concurrently_starts_once(
@@ -211,13 +211,13 @@ def test_a_component_healed_twice_concurrently_starts_once(
         started.append(state.component)
         spawn(supervisor, state)
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         async with ControlClient(str(tmp_path / "run" / "supervisor.sock")) as client:
             await client.call("fail", role="node-0", fault="poweroff", delay_s=0.0)
             await asyncio.gather(*(client.call("heal", role="node-0") for _ in range(2)))
 
     monkeypatch.setattr(Supervisor, "spawn", count)
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
     assert started == ["etcd", "controlplane", "node-0", "node-1", "node-0"]
 
 
@@ -226,7 +226,7 @@ def test_restart_backoff_grows_unless_the_component_was_stable(
 ) -> None:
     waits: list[float] = []
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         node = supervisor.components["node-1"]
         for number, stable_after_s in enumerate((10.0, 10.0, 0.0), 1):
             monkeypatch.setattr(supervisor_module, "STABLE_AFTER_S", stable_after_s)
@@ -235,7 +235,7 @@ def test_restart_backoff_grows_unless_the_component_was_stable(
             waits.append(node.backoff_s / 2)
             await until(lambda: node.ready)
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
     assert waits == [0.1, 0.2, 0.1]
 
 
@@ -246,7 +246,7 @@ def test_a_component_that_was_stable_restarts_immediately(
     # Longer than the scenario waits.
     monkeypatch.setattr(supervisor_module, "RESTART", BackoffPolicy(60.0, 60.0))
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         for name in ("etcd", "node-1"):
             component = supervisor.components[name]
             first = component.pid
@@ -255,7 +255,7 @@ def test_a_component_that_was_stable_restarts_immediately(
                 lambda component=component, first=first: component.ready and component.pid != first
             )  # type: ignore[misc]
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 def test_a_usage_error_after_startup_is_treated_as_a_crash(tmp_path: Path) -> None:
@@ -277,13 +277,13 @@ def test_a_usage_error_after_startup_is_treated_as_a_crash(tmp_path: Path) -> No
             lifeline=child.lifeline,
         )
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         node = supervisor.components["node-0"]
         wrong.touch()
         await until(lambda: node.restarts == 1 and node.ready)
         assert node.last_exit == "exit status 2: /nowhere: no such directory"
 
-    supervise(tmp_path, child, story)
+    supervise(tmp_path, child, scenario)
 
 
 def test_repeated_identical_crashes_of_a_component_abort_startup(tmp_path: Path) -> None:
@@ -332,10 +332,10 @@ def test_nodes_stop_before_the_control_plane_and_etcd_stops_last(tmp_path: Path)
             lifeline=child.lifeline,
         )
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         assert not ended.exists()
 
-    supervise(tmp_path, child, story)
+    supervise(tmp_path, child, scenario)
     *nodes, last_but_one, last = ended.read_text().split()
     assert sorted(nodes) == ["node-0", "node-1"]
     assert (last_but_one, last) == ("controlplane", "etcd")
@@ -347,18 +347,18 @@ def test_a_component_that_does_not_exit_is_killed(
     monkeypatch.setattr(supervisor_module, "STOP_GRACE_S", 0.2)
     made: list[Supervisor] = []
 
-    def deaf(child: Child) -> int:
+    def ignores_sigterm(child: Child) -> int:
         if child.component != "node-0":
             return idle_child(child)
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        child.ready("deaf")
+        child.ready("ignores_sigterm")
         while True:
             signal.pause()
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         made.append(supervisor)
 
-    supervise(tmp_path, deaf, story)
+    supervise(tmp_path, ignores_sigterm, scenario)
     assert {name: state.pid for name, state in made[0].components.items()} == dict.fromkeys(
         made[0].components, 0
     )
@@ -384,13 +384,13 @@ def test_credentials_are_private_and_created_once(tmp_path: Path) -> None:
 
 
 def test_a_component_killed_by_an_unnamed_signal_also_restarts(tmp_path: Path) -> None:
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         state = supervisor.components["node-0"]
         os.kill(state.pid, signal.SIGRTMIN + 6)
         await until(lambda: state.restarts == 1 and state.ready)
         assert state.last_exit == f"killed by signal {signal.SIGRTMIN + 6}"
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 def test_a_failed_fork_affects_only_one_component(
@@ -406,13 +406,13 @@ def test_a_failed_fork_affects_only_one_component(
 
     monkeypatch.setattr(os, "fork", fork)
 
-    async def story(supervisor: Supervisor) -> None:
+    async def scenario(supervisor: Supervisor) -> None:
         counted = {name: state.restarts for name, state in supervisor.components.items()}
         assert counted == {"etcd": 0, "controlplane": 1, "node-0": 0, "node-1": 0}
         last = supervisor.components["controlplane"].last_exit
         assert last.startswith("exit status 1: cannot fork: Resource temporarily unavailable; ")
 
-    supervise(tmp_path, idle_child, story)
+    supervise(tmp_path, idle_child, scenario)
 
 
 def test_an_error_before_a_component_opens_its_log_is_reported(tmp_path: Path) -> None:
@@ -435,7 +435,7 @@ def test_each_component_is_forked_after_its_preparation_steps(tmp_path: Path) ->
         (tmp_path / child.component).write_text(" ".join(done))
         return idle_child(child)
 
-    supervise(tmp_path, child, idle_story, preparations)
+    supervise(tmp_path, child, idle_scenario, preparations)
     assert done == []  # they run in the zygote
     assert (tmp_path / "etcd").read_text() == "etcd"
     assert (tmp_path / "controlplane").read_text() == "etcd controlplane"
@@ -465,10 +465,10 @@ def test_only_etcd_starts_before_the_credentials_exist(tmp_path: Path) -> None:
         (tmp_path / child.component).touch()
         return idle_child(child)
 
-    supervise(tmp_path, child, idle_story, credentials=credentials)
+    supervise(tmp_path, child, idle_scenario, credentials=credentials)
     assert (tmp_path / "controlplane").exists()
     assert started == []
 
 
-async def idle_story(supervisor: Supervisor) -> None:
+async def idle_scenario(supervisor: Supervisor) -> None:
     """Stop as soon as the cluster is up."""

@@ -51,10 +51,10 @@ def pod(name: str, app: str, *args: str, placed: str = "") -> str:
 @pytest.fixture(scope="module")
 def cluster(home: Path) -> Iterator[Podwire]:
     """Two nodes; a pod on each, ``client`` to ask others and ``host`` in its node's network."""
-    podwire = Podwire(home, "stories")
+    podwire = Podwire(home, "scenarios")
     podwire.dns = True
     podwire.podwire("up", "--nodes", "2", "--detach")
-    podwire.env["KUBECONFIG"] = str(home / "stories" / "kubeconfig")
+    podwire.env["KUBECONFIG"] = str(home / "scenarios" / "kubeconfig")
     try:
         servers = (
             pod(f"netserver-{at}", "netserver", "netexec", "--http-port=8083",

@@ -36,8 +36,8 @@ STEPS = {
     "thread": ("a kill", "stop a resume kill", "stop a kill", "x"),
     "selecting": ("a kill", "stop a kill"),
     "watching": ("stop a resume kill", "stop a kill", "x"),
-    "deaf_stream": ("a kill",),
-    "deaf_thread": ("kill", "a kill"),
+    "nonreading_stream": ("a kill",),
+    "nonreading_thread": ("kill", "a kill"),
     "draining": ("terminate receive a x",),
     "returning": ("a terminate", "stop terminate resume"),
     "exiting": ("a terminate",),
@@ -151,7 +151,7 @@ async def play(subject: Any, accepted: asyncio.Queue[Any], program: str, steps: 
         elif step != "receive":
             await getattr(subject, step)()
             is_stopped = step == "stop"
-        if "deaf" not in program and step in ("a", "resume", "receive") and not is_stopped:
+        if "nonreading" not in program and step in ("a", "resume", "receive") and not is_stopped:
             received += await reader.readexactly(1)
     try:
         received, end = received + await reader.read(), "FIN"

@@ -195,7 +195,7 @@ async def world(dialect: Dialect, directory: Path) -> AsyncIterator[HubAndPeers]
 
 
 # Each step, and the lines that both have printed when it is complete.
-STORY = (
+SCENARIO = (
     ("enable Mesh", (), ("Sending END-OF-RIB", "Got END-OF-RIB")),
     ("", ("10.60.0.0/16", "10.50.0.0/16"), ("> added [best] 10.60", "> added 10.50")),
     (
@@ -220,7 +220,7 @@ async def test_debug_output_matches_real_bird(dialect: Dialect, tmp_path: Path) 
         await w.both("disable Mesh")
         await w.both("debug all all")
         await w.both("echo all")
-        for command, nets, last in STORY:
+        for command, nets, last in SCENARIO:
             if command:
                 await w.both(command)
             else:

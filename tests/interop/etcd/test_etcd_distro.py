@@ -143,7 +143,7 @@ class Ctl:
         return await self.say(*argv, stdin=stdin.encode().decode("unicode_escape"))
 
 
-async def both(tmp_path: Path, story: Callable[[Ctl], Awaitable[list[str]]]) -> list[str]:
+async def both(tmp_path: Path, scenario: Callable[[Ctl], Awaitable[list[str]]]) -> list[str]:
     """Run a scenario on each server, check that the transcripts are equal, and return one."""
     binary = distro_binary("etcd")
     async with (
@@ -151,23 +151,23 @@ async def both(tmp_path: Path, story: Callable[[Ctl], Awaitable[list[str]]]) -> 
         real_etcd(tmp_path, binary=binary) as endpoint,
         memory_etcd() as server,
     ):
-        theirs, ours = await asyncio.gather(story(Ctl(endpoint)), story(Ctl(server.endpoint)))
+        theirs, ours = await asyncio.gather(scenario(Ctl(endpoint)), scenario(Ctl(server.endpoint)))
     assert ours == theirs
     return ours
 
 
 @pytest.mark.parametrize("script", [KV, TXN, LEASES, SERVER], ids=["kv", "txn", "leases", "server"])
 async def test_commands_print_the_same(tmp_path: Path, script: str) -> None:
-    async def story(ctl: Ctl) -> list[str]:
+    async def scenario(ctl: Ctl) -> list[str]:
         lines = script.strip().splitlines()
         return [f"$ {line}\n{await ctl.line(line)}" for line in lines]
 
-    transcript = await both(tmp_path, story)
+    transcript = await both(tmp_path, scenario)
     assert any("\n0\n" in said for said in transcript)
 
 
 async def test_a_lease_from_grant_to_revoke(tmp_path: Path) -> None:
-    async def story(ctl: Ctl) -> list[str]:
+    async def scenario(ctl: Ctl) -> list[str]:
         process = await ctl.start("lease", "grant", "600")
         granted = (await process.communicate())[0].decode()
         lease = granted.split()[1]
@@ -185,7 +185,7 @@ async def test_a_lease_from_grant_to_revoke(tmp_path: Path) -> None:
         # The seconds that are left may have turned over.
         return [re.sub(r"remaining\(\d+s\)", "remaining(N)", text) for text in said]
 
-    assert len(await both(tmp_path, story)) == 9
+    assert len(await both(tmp_path, scenario)) == 9
 
 
 async def _until(process: asyncio.subprocess.Process, lines: int) -> str:
@@ -202,7 +202,7 @@ async def _until(process: asyncio.subprocess.Process, lines: int) -> str:
 
 
 async def test_watches(tmp_path: Path) -> None:
-    async def story(ctl: Ctl) -> list[str]:
+    async def scenario(ctl: Ctl) -> list[str]:
         for line in ("put w/1 before", "put w/1 now", "put w/2 x", "del w/1"):
             await ctl.line(line)
         said = []
@@ -217,11 +217,11 @@ async def test_watches(tmp_path: Path) -> None:
         said.append(await ctl.say("watch", "w/1", "--rev=2"))
         return said
 
-    await both(tmp_path, story)
+    await both(tmp_path, scenario)
 
 
 async def test_locks_and_elections(tmp_path: Path) -> None:
-    async def story(ctl: Ctl) -> list[str]:
+    async def scenario(ctl: Ctl) -> list[str]:
         said = [await ctl.say("lock", "mutex", "echo", "held")]
         process = await ctl.start("lock", "mutex")
         said.append(await _until(process, 1))
@@ -233,7 +233,7 @@ async def test_locks_and_elections(tmp_path: Path) -> None:
         await candidate.communicate()
         return said
 
-    transcript = await both(tmp_path, story)
+    transcript = await both(tmp_path, scenario)
     assert "held" in transcript[0]
 
 

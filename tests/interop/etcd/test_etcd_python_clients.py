@@ -33,12 +33,12 @@ TIMEOUT_S = 60.0
 Seen = list[Any]
 
 
-async def same(story: Callable[[str], Awaitable[Seen]], tmp_path: Path) -> Seen:
+async def same(scenario: Callable[[str], Awaitable[Seen]], tmp_path: Path) -> Seen:
     """Run a scenario on both servers, and return what the client saw."""
     async with asyncio.timeout(2 * TIMEOUT_S), real_etcd(tmp_path) as endpoint:
-        theirs = await story(endpoint)
+        theirs = await scenario(endpoint)
         async with memory_etcd() as server:
-            ours = await story(server.endpoint)
+            ours = await scenario(server.endpoint)
     assert ours == theirs
     assert ours
     return ours
@@ -46,7 +46,7 @@ async def same(story: Callable[[str], Awaitable[Seen]], tmp_path: Path) -> Seen:
 
 # aetcd -------------------------------------------------------------------------------------
 
-AETCD_STORIES = (
+AETCD_SCENARIOS = (
     "keys_and_values",
     "transactions",
     "leases",
@@ -70,7 +70,7 @@ async def _told(endpoint: str) -> dict[str, Seen]:
 
 
 @pytest.fixture(scope="module")
-def aetcd_told(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Seen], ...]:
+def aetcd_results(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Seen], ...]:
     """What aetcd saw of the real etcd and of ours."""
 
     async def both() -> tuple[dict[str, Seen], ...]:
@@ -85,16 +85,16 @@ def aetcd_told(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Seen
     return asyncio.run(both())
 
 
-@pytest.mark.parametrize("story", AETCD_STORIES)
-def test_aetcd_sees_the_same(aetcd_told: tuple[dict[str, Seen], ...], story: str) -> None:
-    theirs, ours = aetcd_told
-    assert ours[story] == theirs[story]
-    assert ours[story]
+@pytest.mark.parametrize("scenario", AETCD_SCENARIOS)
+def test_aetcd_sees_the_same(aetcd_results: tuple[dict[str, Seen], ...], scenario: str) -> None:
+    theirs, ours = aetcd_results
+    assert ours[scenario] == theirs[scenario]
+    assert ours[scenario]
 
 
-def test_aetcd_has_a_scenario_for_each_service(aetcd_told: tuple[dict[str, Seen], ...]) -> None:
-    theirs, _ = aetcd_told
-    assert tuple(theirs) == AETCD_STORIES
+def test_aetcd_has_a_scenario_for_each_service(aetcd_results: tuple[dict[str, Seen], ...]) -> None:
+    theirs, _ = aetcd_results
+    assert tuple(theirs) == AETCD_SCENARIOS
     assert theirs["locks"] == [True, True, False, True, True, [False, True], True]
 
 
@@ -107,14 +107,14 @@ def _json_client(endpoint: str) -> Any:
     return etcd3gw.client(host=host, port=int(port), timeout=TIMEOUT_S)
 
 
-async def same_sync(story: Callable[[Any], Seen], tmp_path: Path) -> Seen:
+async def same_sync(scenario: Callable[[Any], Seen], tmp_path: Path) -> Seen:
     """As ``same``, for a client that blocks: it gets a thread."""
 
     async def in_thread(endpoint: str) -> Seen:
         def run() -> Seen:
             client = _json_client(endpoint)
             try:
-                return story(client)
+                return scenario(client)
             finally:
                 client.session.close()
 
@@ -128,7 +128,7 @@ def _plain(kv: dict[str, Any]) -> dict[str, Any]:
 
 
 async def test_etcd3gw_keys_and_values(tmp_path: Path) -> None:
-    def story(client: Any) -> Seen:
+    def scenario(client: Any) -> Seen:
         seen: Seen = [client.put(f"/k/{number}", f"v{9 - number}") for number in range(4)]
         seen.append(client.get("/k/1"))
         seen += [(v, _plain(kv)) for v, kv in client.get("/k/1", metadata=True)]
@@ -148,12 +148,12 @@ async def test_etcd3gw_keys_and_values(tmp_path: Path) -> None:
         seen.append(sorted(client.status()))
         return seen
 
-    seen = await same_sync(story, tmp_path)
+    seen = await same_sync(scenario, tmp_path)
     assert [b"v8"] in seen
 
 
 async def test_etcd3gw_transactions_and_errors(tmp_path: Path) -> None:
-    def story(client: Any) -> Seen:
+    def scenario(client: Any) -> Seen:
         key, value = etcd3gw.utils._encode("k"), etcd3gw.utils._encode("v")
         txn = {
             "compare": [{"key": key, "result": "EQUAL", "target": "VERSION", "version": 0}],
@@ -173,11 +173,11 @@ async def test_etcd3gw_transactions_and_errors(tmp_path: Path) -> None:
         seen.append(str(refused.value))
         return seen
 
-    await same_sync(story, tmp_path)
+    await same_sync(scenario, tmp_path)
 
 
 async def test_etcd3gw_leases_and_locks(tmp_path: Path) -> None:
-    def story(client: Any) -> Seen:
+    def scenario(client: Any) -> Seen:
         lease = client.lease(ttl=100)
         client.put("a", "1", lease=lease)
         client.put("b", "1", lease=lease)
@@ -191,12 +191,12 @@ async def test_etcd3gw_leases_and_locks(tmp_path: Path) -> None:
             seen.append(held.is_acquired())
         return seen
 
-    seen = await same_sync(story, tmp_path)
+    seen = await same_sync(scenario, tmp_path)
     assert [b"a", b"b"] in seen
 
 
 async def test_etcd3gw_watches(tmp_path: Path) -> None:
-    def story(client: Any) -> Seen:
+    def scenario(client: Any) -> Seen:
         client.put("w/0", "before")
         events, cancel = client.watch_prefix("w/", start_revision=2, prev_kv=True)
         writer = threading.Thread(
@@ -215,4 +215,4 @@ async def test_etcd3gw_watches(tmp_path: Path) -> None:
             seen.append("an event out of nowhere")
         return seen
 
-    assert len(await same_sync(story, tmp_path)) == 4
+    assert len(await same_sync(scenario, tmp_path)) == 4

@@ -134,7 +134,7 @@ async def test_waiting_requests_see_what_a_real_etcd_shows(tmp_path: Path) -> No
 
 @needs_etcd
 async def test_expiry_of_a_directory_notifies_watchers_of_its_keys(tmp_path: Path) -> None:
-    async def story(v2: V2) -> list[str]:
+    async def scenario(v2: V2) -> list[str]:
         await v2.ask("PUT", "/t", dir="true", ttl="1")
         await v2.ask("PUT", "/t/x", value="1")
         async with v2.wait("/t/x") as waiting, asyncio.timeout(TIMEOUT_S):
@@ -142,7 +142,7 @@ async def test_expiry_of_a_directory_notifies_watchers_of_its_keys(tmp_path: Pat
         return [*told, (await v2.ask("GET", "/t"))[1]]
 
     async with both(tmp_path) as servers:
-        answers = await asyncio.gather(*map(story, servers))
+        answers = await asyncio.gather(*map(scenario, servers))
     assert '"action":"expire"' in answers[0][0]
     assert answers[1] == answers[0]
 
@@ -360,7 +360,7 @@ class FlannelRegistry:
         return event["action"], node["key"].rpartition("/")[2], int(node["modifiedIndex"])
 
 
-async def _flannel_story(v2: V2) -> list[object]:
+async def _flannel_scenario(v2: V2) -> list[object]:
     """Two nodes take subnets and renew, one leaves; return what a third one watches."""
     await v2.ask("PUT", "/coreos.com/network/config", value='{"Network":"10.2.0.0/16"}')
     registry = FlannelRegistry(v2)
@@ -383,6 +383,6 @@ async def _flannel_story(v2: V2) -> list[object]:
 @needs_etcd
 async def test_flannel_of_2017_sees_what_it_saw_with_a_real_etcd(tmp_path: Path) -> None:
     async with both(tmp_path) as servers:
-        want, got = [await _flannel_story(v2) for v2 in servers]
+        want, got = [await _flannel_scenario(v2) for v2 in servers]
     assert got == want
     assert [entry[0] for entry in got[2:6]] == ["create", "create", "set", "delete"]  # type: ignore[index]

@@ -17,7 +17,7 @@ from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 from tests.support.net.translate import translate
 
-STORY = """\
+SCENARIO = """\
 create a hash:ip
 create a hash:ip
 create a hash:net
@@ -114,7 +114,7 @@ create
 destroy
 save
 """
-STORY_OF_IPV6 = """\
+SCENARIO_OF_IPV6 = """\
 create a hash:ip family inet6
 create n hash:net family ipv6
 create p hash:ip,port -6
@@ -200,9 +200,9 @@ def ours(lines: list[str]) -> list[tuple[int, str, str]]:
     return answers
 
 
-@pytest.mark.parametrize("story", [STORY, STORY_OF_IPV6], ids=["4", "6"])
-def test_a_long_command_sequence_gets_the_same_output(story: str) -> None:
-    lines = story.splitlines()
+@pytest.mark.parametrize("scenario", [SCENARIO, SCENARIO_OF_IPV6], ids=["4", "6"])
+def test_a_long_command_sequence_gets_the_same_output(scenario: str) -> None:
+    lines = scenario.splitlines()
     for line, theirs, mine in zip(lines, real(lines), ours(lines), strict=True):
         assert mine == theirs, f"ipset {line}"
 

@@ -262,7 +262,7 @@ def test_both_give_the_same_responses(tmp_path: Path) -> None:
     version = re.search(rb"Apache/([\d.]+)", expected[0])
     assert version is not None
 
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pods.mounted = {f"{tmp_path}/{name}": (data, MTIME) for name, data in FILES.items()}
         own = modules("modules", LOADED) + head + config
         pods.mounted["/usr/local/apache2/conf/httpd.conf"] = (own.encode(), MTIME)
@@ -276,7 +276,7 @@ def test_both_give_the_same_responses(tmp_path: Path) -> None:
             writer.close()
         said.append(pod.log)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
     for request, mine, theirs in zip(messages(), found, expected, strict=True):
         assert masked(mine, str(tmp_path)) == masked(theirs, str(tmp_path)), request
     own_access = [line for line in said[0].splitlines() if " test " in line]
@@ -298,12 +298,12 @@ def test_both_reject_the_same_lines(wrong: str, tmp_path: Path) -> None:
     expected = expected.replace(str(tmp_path), root).replace("apache2:", "httpd:")
     found: list[str] = []
 
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         own = modules("modules", LOADED) + head.replace(str(tmp_path), root) + wrong + "\n"
         pods.mounted = {f"{root}/conf/httpd.conf": (own.encode(), MTIME)}
         pod = pods.run("httpd", "httpd", "-t")
         assert await pod.ended() == told.returncode
         found.append(pod.log)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
     assert found[0] == expected

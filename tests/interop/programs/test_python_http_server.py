@@ -108,7 +108,7 @@ def test_responses_and_log_lines_match_the_real_server(tmp_path: Path) -> None:
     found: list[bytes] = []
     said: list[str] = []
 
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pods.mounted = {f"/site/{name}": (data, MTIME) for name, data in FILES.items()}
         image = "python:{}.{}.{}".format(*sys.version_info)
         pod = pods.run(image, "python3", "-m", "http.server", "--directory", "/site")
@@ -121,7 +121,7 @@ def test_responses_and_log_lines_match_the_real_server(tmp_path: Path) -> None:
             writer.close()
         said.append(pod.log)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
     for request, mine, real in zip(REQUESTS, found, expected, strict=True):
         assert masked(mine) == masked(real), request[:100]
     assert masked(said[0].encode()) == masked(log.getvalue().encode())

@@ -159,9 +159,9 @@ def test_any_request_to_etcd_is_answered_or_rejected() -> None:
 
     @settings(max_examples=examples(60))
     @given(st.lists(calls, min_size=1, max_size=8))
-    def check(story: list[tuple[str, Message]]) -> None:
+    def check(scenario: list[tuple[str, Message]]) -> None:
         services = Services(Member(config, env, loop))
-        for path, request in story:
+        for path, request in scenario:
             method = services.unary[path]
             again = method.request.FromString(request.SerializeToString())
             with contextlib.suppress(EtcdError):

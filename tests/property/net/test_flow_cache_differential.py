@@ -195,7 +195,7 @@ def replies(draw, version: int) -> list[bytes]:
 
 
 @st.composite
-def stories(draw) -> tuple[int, int, list]:
+def scenarios(draw) -> tuple[int, int, list]:
     """The IP versions inside and outside the tunnel, and what happens."""
     version, outer = draw(st.sampled_from([(4, 4), (6, 6), (4, 4), (6, 6), (6, 4), (4, 6)]))
     step = st.one_of(
@@ -210,12 +210,12 @@ def stories(draw) -> tuple[int, int, list]:
 
 
 @settings(max_examples=examples(120), deadline=None)
-@given(stories())
+@given(scenarios())
 @pytest.mark.slow
 def test_the_cache_is_indistinguishable_from_the_slow_path(drawn) -> None:
-    version, outer, story = drawn
+    version, outer, scenario = drawn
     worlds = (VxlanNode(version, outer, cached=True), VxlanNode(version, outer, cached=False))
-    for kind, argument in story:
+    for kind, argument in scenario:
         seen = []
         for world in worlds:
             match kind:

@@ -155,9 +155,9 @@ steps = st.lists(
 
 @settings(max_examples=examples(80), deadline=None)
 @given(steps)
-def test_ip_in_ip_has_the_same_effects_with_and_without_the_flow_cache(story) -> None:
+def test_ip_in_ip_has_the_same_effects_with_and_without_the_flow_cache(scenario) -> None:
     worlds = (IpipNode(cached=True), IpipNode(cached=False))
-    for kind, argument, sender in story:
+    for kind, argument, sender in scenario:
         seen = []
         for world in worlds:
             match kind:

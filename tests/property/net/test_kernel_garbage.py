@@ -77,7 +77,7 @@ steps = st.lists(
 
 @settings(max_examples=examples(60), deadline=None)
 @given(steps)
-def test_garbage_never_raises(story) -> None:
+def test_garbage_never_raises(scenario) -> None:
     net = Segment()
     pod = net.pod(0, 2)
     net.pod(1, 2)
@@ -89,7 +89,7 @@ def test_garbage_never_raises(story) -> None:
     net.kernels[0].root.link_set("tunl0", up=True)
     nic = net.kernels[0].root.device("eth0")
     cni0, vtep = (net.kernels[0].root.link(name).mac for name in ("cni0", "flannel.1"))
-    for way, data, size, later in story:
+    for way, data, size, later in scenario:
         if way == "vxlan":
             frame = Frame(vtep, b"\x02" * 6, 0x800, data).emit()
             nic.receive_vxlan(net.node_ip(1), 40000, vxlan.Vxlan(1, frame).emit() * 2, size)

@@ -206,7 +206,7 @@ class Storm:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4, 4 + examples(4)))
 def test_controllers_keep_their_invariants_under_random_faults(seed: int, tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         spec = load_spec("{dns: false, kubeProxy: {mode: nftables}}")
         cluster = await VirtualCluster.start(world, spec, tmp_path)
         storm = Storm(world, cluster, tmp_path)
@@ -243,4 +243,4 @@ def test_controllers_keep_their_invariants_under_random_faults(seed: int, tmp_pa
         await client.close()
         await cluster.stop()
 
-    simulate(story, seed=seed)
+    simulate(scenario, seed=seed)

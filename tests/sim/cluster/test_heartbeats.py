@@ -26,8 +26,8 @@ THEN, NOW = "2026-01-01T00:00:00.000000Z", "2026-01-01T00:00:10.000000Z"
 SPEC = {"holderIdentity": "far", "leaseDurationSeconds": 40, "renewTime": THEN}
 
 
-def play(
-    folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[None]], *, rbac: bool
+def run_scenario(
+    folder: Path, scenario: Callable[[VirtualCluster, RestClient], Awaitable[None]], *, rbac: bool
 ) -> None:
     """With a real node, and Leases of the nodes far and other."""
 
@@ -39,7 +39,7 @@ def play(
             for name in ("far", "other"):
                 meta = {"name": name, "namespace": NAMESPACE}
                 await admin.create(LEASES, {"metadata": meta, "spec": SPEC})
-            await story(cluster, admin)
+            await scenario(cluster, admin)
 
     simulate(run)
 
@@ -75,7 +75,7 @@ def test_only_a_change_of_the_renew_time_skips_validation(patch: Any) -> None:
 def test_an_idle_node_makes_no_request_and_its_lease_stays_fresh(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+    async def scenario(cluster: VirtualCluster, admin: RestClient) -> None:
         own = (await admin.list(NODES)).items[0]["metadata"]["name"]
         patched, patch = [], RestClient.patch
         monkeypatch.setattr(
@@ -94,7 +94,7 @@ def test_an_idle_node_makes_no_request_and_its_lease_stays_fresh(
         await asyncio.sleep(10 * (USUAL_AFTER_FAILURE + 3))
         assert patched.count(LEASES) == 1 + USUAL_AFTER_FAILURE
 
-    play(tmp_path, story, rbac=False)
+    run_scenario(tmp_path, scenario, rbac=False)
 
 
 @pytest.mark.slow
@@ -112,7 +112,7 @@ def test_other_changes_are_validated_and_go_through_policies(tmp_path: Path) -> 
         },
     }
 
-    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+    async def scenario(cluster: VirtualCluster, admin: RestClient) -> None:
         assert not await renew("far", cluster.admin, leaseDurationSeconds=-1)
         assert not await renew("nobody", cluster.admin)
         assert await renew("far", cluster.admin, holderIdentity="new")
@@ -123,14 +123,14 @@ def test_other_changes_are_validated_and_go_through_policies(tmp_path: Path) -> 
         assert not await renew("other", cluster.admin)
         assert await spec_of(admin, "other") == SPEC
 
-    play(tmp_path, story, rbac=False)
+    run_scenario(tmp_path, scenario, rbac=False)
 
 
 @pytest.mark.slow
 def test_with_rbac_each_needs_the_right_to_patch(tmp_path: Path) -> None:
     group = "rbac.authorization.k8s.io"
 
-    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+    async def scenario(cluster: VirtualCluster, admin: RestClient) -> None:
         far = access_of(cluster, "system:node:far")
         assert await renew("far", far)
         assert not await renew("other", far)
@@ -146,4 +146,4 @@ def test_with_rbac_each_needs_the_right_to_patch(tmp_path: Path) -> None:
         assert await spec_of(admin, "far") == SPEC | {"renewTime": NOW}
         assert await spec_of(admin, "other") == SPEC
 
-    play(tmp_path, story, rbac=True)
+    run_scenario(tmp_path, scenario, rbac=True)

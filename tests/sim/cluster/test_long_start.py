@@ -45,7 +45,7 @@ class Node:
 def start(folder: Path, roles: tuple[str, ...], steps: list[startup.Step]) -> float:
     """Let components of three nodes become ready, one per 100 s; return the startup time."""
 
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         ours, zygote = socket.socketpair()
         with ours, zygote:
             plan = make_plan(load_spec(None), folder, 77)
@@ -57,7 +57,7 @@ def start(folder: Path, roles: tuple[str, ...], steps: list[startup.Step]) -> fl
         await asyncio.sleep(0)
         return world.loop.time()
 
-    return simulate(story)
+    return simulate(scenario)
 
 
 @pytest.fixture(autouse=True)

@@ -20,7 +20,7 @@ REACHED_WITHIN_S = 3.0
 @pytest.mark.parametrize("network", ["flannel", "gossip", "weave"])
 @pytest.mark.slow
 def test_pods_are_reachable_at_their_old_addresses(network: str, tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         spec = load_spec(f"network: {{type: {network}}}")
         one, two = await start_nodes(world, spec.network, tmp_path, count=2, etcd=True)
         asking = await one.add_pod()
@@ -44,4 +44,4 @@ def test_pods_are_reachable_at_their_old_addresses(network: str, tmp_path: Path)
         assert [pod.ip for pod in reversed(after)] == [pod.ip for pod in before]
         await reach_all()
 
-    simulate(story)
+    simulate(scenario)

@@ -9,7 +9,7 @@ from podwire.emulator.net.sim.world import World, simulate
 
 
 def test_periods_that_began_at_different_times_tick_together() -> None:
-    async def story(world: World) -> dict[int, list[float]]:
+    async def scenario(world: World) -> dict[int, list[float]]:
         woken: dict[int, list[float]] = {5: [], 10: []}
 
         async def work(period_s: int, begins_s: float) -> None:
@@ -22,7 +22,7 @@ def test_periods_that_began_at_different_times_tick_together() -> None:
         await asyncio.gather(work(5, 1.7), work(10, 3.1))
         return woken
 
-    assert simulate(story) == {5: [5, 10, 15, 20], 10: [10, 20]}
+    assert simulate(scenario) == {5: [5, 10, 15, 20], 10: [10, 20]}
 
 
 def test_a_timer_that_fires_early_does_not_tick_twice() -> None:

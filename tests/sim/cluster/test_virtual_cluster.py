@@ -66,7 +66,7 @@ async def test_short_timings_speed_up_eviction(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("timings: {notReadyAfter: 2s, evictAfter: 1s}")
 
-    async def story() -> float:
+    async def scenario() -> float:
         async with podwire.Cluster(file, dns=False, time="virtual") as cluster:
             await cluster.apply(WEB)
             await cluster.wait("deployment/web")
@@ -78,7 +78,7 @@ async def test_short_timings_speed_up_eviction(tmp_path: Path) -> None:
                 await cluster.wait("deployment/web", "jsonpath={.status.readyReplicas}=3")
                 return loop.time() - died_at
 
-    took_s = await asyncio.to_thread(podwire.run, story, time="virtual")
+    took_s = await asyncio.to_thread(podwire.run, scenario, time="virtual")
     # Its last heartbeat was up to 0.4 s before.
     assert 2.6 <= took_s < 4
 
@@ -161,10 +161,10 @@ async def test_node_settings_are_restored(podwire_cluster: Cluster) -> None:
             pass
 
 
-def run_story(seed: int) -> tuple[float, list[str]]:
+def run_scenario(seed: int) -> tuple[float, list[str]]:
     """When all pods of a deployment run, everything that happened until then, and their names."""
 
-    async def story() -> tuple[float, list[str]]:
+    async def scenario() -> tuple[float, list[str]]:
         async with podwire.Cluster(nodes=2, dns=False, time="virtual") as cluster:
             await cluster.apply(WEB)
             await cluster.wait("deployment/web")
@@ -174,14 +174,14 @@ def run_story(seed: int) -> tuple[float, list[str]]:
             pods = (await cluster._api.client.list(PODS, "default")).items
             return now, lines + [pod["metadata"]["name"] for pod in pods]
 
-    return podwire.run(story, time="virtual", seed=seed)
+    return podwire.run(scenario, time="virtual", seed=seed)
 
 
 @pytest.mark.slow
 def test_the_same_seed_gives_the_same_packets() -> None:
-    first = run_story(1)
-    assert run_story(1) == first
-    assert run_story(2)[1] != first[1]
+    first = run_scenario(1)
+    assert run_scenario(1) == first
+    assert run_scenario(2)[1] != first[1]
 
 
 async def test_other_event_loops_are_rejected_with_a_usage_hint() -> None:

@@ -53,7 +53,9 @@ class Recording(BatchingClient):
         return stored["status"]["message"]
 
 
-def play(folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[None]]) -> None:
+def run_scenario(
+    folder: Path, scenario: Callable[[VirtualCluster, RestClient], Awaitable[None]]
+) -> None:
     """With RBAC, and the pods a and b on the node far, and c on another one."""
 
     async def run(world: World) -> None:
@@ -65,14 +67,14 @@ def play(folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[N
                 spec = {"nodeName": node, "containers": [{"name": "web", "image": "nginx"}]}
                 meta = {"name": name, "namespace": "default"}
                 await admin.create(PODS, {"metadata": meta, "spec": spec})
-            await story(cluster, admin)
+            await scenario(cluster, admin)
 
     simulate(run)
 
 
 @pytest.mark.slow
 def test_each_write_in_a_batch_is_authorized_and_answered_separately(tmp_path: Path) -> None:
-    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+    async def scenario(cluster: VirtualCluster, admin: RestClient) -> None:
         async with Recording(access_of(cluster, "system:node:far")) as client:
             assert await asyncio.gather(*map(client.say, "acb")) == ["of a", "403", "of b"]
             assert await client.say("a") == "of a"
@@ -81,7 +83,7 @@ def test_each_write_in_a_batch_is_authorized_and_answered_separately(tmp_path: P
         async with Recording(cluster.admin) as client:
             assert await asyncio.gather(*map(client.say, "xc")) == ["404", "of c"]
 
-    play(tmp_path, story)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.slow
@@ -97,7 +99,7 @@ def test_an_invalid_batch_is_rejected_as_a_whole(tmp_path: Path) -> None:
         {"items": 1},
     ]
 
-    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+    async def scenario(cluster: VirtualCluster, admin: RestClient) -> None:
         for body in (*map(msgpack.packb, wrong), b"", b"\xc1", b"\x91" * 5000):
             answer = await admin.raw(
                 "POST", BATCH_PATH, body=body, headers={"Content-Type": BATCH_TYPE}
@@ -105,7 +107,7 @@ def test_an_invalid_batch_is_rejected_as_a_whole(tmp_path: Path) -> None:
             assert answer.status == 400, body
         assert "message" not in (await admin.get(PODS, "default", "a"))["status"]
 
-    play(tmp_path, story)
+    run_scenario(tmp_path, scenario)
 
 
 STORED = b'{"status": {"message": "stored"}}'
@@ -119,7 +121,7 @@ async def slow_server(path: str, data: bytes | None) -> RawResponse:
 
 
 def test_many_pod_writes_share_few_requests_and_heartbeats_do_not_wait() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         client = Recording(server=slow_server)
         writes = asyncio.gather(*(client.say(f"pod-{number}") for number in range(100)))
         await asyncio.sleep(0.5)
@@ -128,11 +130,11 @@ def test_many_pod_writes_share_few_requests_and_heartbeats_do_not_wait() -> None
         assert await writes == ["stored"] * 100
         assert client.paths.count(BATCH_PATH) == 4
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_cancelled_write_is_not_sent_and_affects_no_other() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         client = Recording(server=slow_server)
         first = asyncio.create_task(client.say("a"))
         await asyncio.sleep(0.1)
@@ -143,29 +145,29 @@ def test_a_cancelled_write_is_not_sent_and_affects_no_other() -> None:
         assert await third == "stored"
         assert client.paths == [STATUS.format("a"), STATUS.format("c")]
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_an_older_server_gets_single_requests() -> None:
     async def server(path: str, data: bytes | None) -> RawResponse:
         return RawResponse(404, {}, b"") if path == BATCH_PATH else RawResponse(200, {}, STORED)
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         client = Recording(server=server)
         for _ in range(2):
             assert await asyncio.gather(*map(client.say, "ab")) == ["stored"] * 2
         assert client.paths.count(BATCH_PATH) == 1
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_lost_request_fails_all_its_writes() -> None:
     async def server(path: str, data: bytes | None) -> RawResponse:
         raise ApiUnreachableError("gone", sent=True)
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         client = Recording(server=server)
         errors = await asyncio.gather(*map(client.say, "ab"), return_exceptions=True)
         assert [str(error) for error in errors] == ["gone"] * 2
 
-    simulate(story)
+    simulate(scenario)

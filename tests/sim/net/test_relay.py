@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from podwire.emulator.net.aio.relay import Relays, Stream
-from tests.support.net.bridged_pods import BridgedPods, play
+from tests.support.net.bridged_pods import BridgedPods, run_scenario
 
 PORT = 80
 
@@ -55,7 +55,7 @@ class RelayedPods(BridgedPods):
 
 
 def test_a_slow_response_is_awaited() -> None:
-    async def story(pods: RelayedPods) -> None:
+    async def scenario(pods: RelayedPods) -> None:
         answer, reply = await pods.ask()
         await asyncio.sleep(300)
         reply.write(b"answer")
@@ -63,11 +63,11 @@ def test_a_slow_response_is_awaited() -> None:
         assert await answer.read() == b"answer"
         await pods.until(lambda: len(pods.relays) == 0)
 
-    play(RelayedPods, story)
+    run_scenario(RelayedPods, scenario)
 
 
 def test_a_vanished_server_times_out_within_about_a_minute() -> None:
-    async def story(pods: RelayedPods) -> None:
+    async def scenario(pods: RelayedPods) -> None:
         answer, _ = await pods.ask()
         # Its last acknowledgment has to arrive first.
         await asyncio.sleep(1)
@@ -78,11 +78,11 @@ def test_a_vanished_server_times_out_within_about_a_minute() -> None:
         assert 50 < asyncio.get_running_loop().time() - began < 70
         assert len(pods.relays) == 0
 
-    play(RelayedPods, story)
+    run_scenario(RelayedPods, scenario)
 
 
 def test_data_sent_before_the_server_is_reached_arrives_with_its_eof() -> None:
-    async def story(pods: RelayedPods) -> None:
+    async def scenario(pods: RelayedPods) -> None:
         pods.unplug(4)
         joining = asyncio.create_task(pods.join())
         await pods.until(lambda: len(pods.relays) == 1)
@@ -96,7 +96,7 @@ def test_data_sent_before_the_server_is_reached_arrives_with_its_eof() -> None:
         _, (heard, _) = await joining
         assert await heard.read() == b"one two"
 
-    play(RelayedPods, story)
+    run_scenario(RelayedPods, scenario)
 
 
 def test_refused_and_reset_connections_are_relayed_as_resets() -> None:
@@ -111,12 +111,12 @@ def test_refused_and_reset_connections_are_relayed_as_resets() -> None:
         with pytest.raises(ConnectionResetError):
             await heard.read()
 
-    play(RelayedPods, refused)
-    play(RelayedPods, reset)
+    run_scenario(RelayedPods, refused)
+    run_scenario(RelayedPods, reset)
 
 
 def test_a_server_that_does_not_read_stops_the_client() -> None:
-    async def story(pods: RelayedPods) -> None:
+    async def scenario(pods: RelayedPods) -> None:
         (_, question), (heard, _) = await pods.join()
         data = bytes(range(256)) * 32768
         question.write(data)
@@ -125,4 +125,4 @@ def test_a_server_that_does_not_read_stops_the_client() -> None:
         assert question.transport.get_write_buffer_size() > len(data) / 2
         assert await heard.read() == data
 
-    play(RelayedPods, story)
+    run_scenario(RelayedPods, scenario)

@@ -174,7 +174,7 @@ class Machinery:
 @settings(max_examples=examples(25), deadline=None)
 @given(faults, st.integers(0, 2**16))
 def test_every_node_eventually_has_a_distinct_subnet(
-    story: list[tuple[str, Any]], seed: int
+    scenario: list[tuple[str, Any]], seed: int
 ) -> None:
     async def main(world: World) -> None:
         with tempfile.TemporaryDirectory() as folder:
@@ -183,7 +183,7 @@ def test_every_node_eventually_has_a_distinct_subnet(
             await machinery.ask("put", b"/coreos.com/network/config", document)
             for node in machinery.nodes[:2]:
                 node.boot()
-            for what, number in story:
+            for what, number in scenario:
                 await machinery.do(what, number)
                 holders = (await machinery.holders()).values()
                 assert len(holders) == len({*holders}), "a node holds two subnets"

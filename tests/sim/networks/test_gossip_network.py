@@ -33,7 +33,7 @@ def has_route(node: SimulatedNode, subnet: str) -> bool:
 
 
 def test_the_largest_packet_of_a_pod_fits_the_network_between_nodes(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=2, later=2)
         for node in nodes:
             node.mtu = 1400
@@ -45,11 +45,11 @@ def test_the_largest_packet_of_a_pod_fits_the_network_between_nodes(tmp_path: Pa
         assert answer is not None
         assert answer.ok
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_pods_reach_each_other_and_members_are_listed(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         await world.until(lambda: has_route(nodes[0], "10.244.2.0/24"), within_s=1)
         pods = [await node.add_pod() for node in nodes]
@@ -82,11 +82,11 @@ def test_pods_reach_each_other_and_members_are_listed(tmp_path: Path) -> None:
         answers = await nodes[0].run("serf", "query", "-format=json", "-node=node-1", "load")
         assert json.loads(answers) == {"Acks": ["node-1"], "Responses": {}}
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_routes_of_a_node_go_when_it_fails_and_return_with_it(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         first, _, third = nodes
         await world.until(lambda: has_route(first, "10.244.2.0/24"))
@@ -99,7 +99,7 @@ def test_routes_of_a_node_go_when_it_fails_and_return_with_it(tmp_path: Path) ->
         await world.until(lambda: has_route(first, "10.244.2.0/24"), within_s=5)
         assert await reaches(await first.add_pod(), await third.add_pod())
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
@@ -107,7 +107,7 @@ def test_plain_encrypted_members_find_a_dead_node_within_a_second(tmp_path: Path
     options = "serf: false, encryption: true, profile: fast"
     network = load_spec(f"network: {{type: gossip, {options}}}").network
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, network, tmp_path, count=5)
         first, second, *_ = nodes
         await world.until(lambda: has_route(first, "10.244.1.0/24"), within_s=1)
@@ -118,7 +118,7 @@ def test_plain_encrypted_members_find_a_dead_node_within_a_second(tmp_path: Path
         await second.crash()
         await world.until(lambda: not has_route(first, "10.244.1.0/24"), within_s=1)
 
-    simulate(story)
+    simulate(scenario)
 
 
 def remember(root: Path, node: str, *subnets: str) -> None:
@@ -137,7 +137,7 @@ def test_subnets_stay_with_their_nodes_when_others_have_joined_or_left(tmp_path:
     """Neither a restart nor a new node takes the place in the cluster file for what they have."""
     before = {"node-0": "10.244.0.0/24", "node-1": "10.244.2.0/24", "node-2": "10.244.3.0/24"}
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         for name, subnet in before.items():
             remember(tmp_path, name, subnet)
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
@@ -153,11 +153,11 @@ def test_subnets_stay_with_their_nodes_when_others_have_joined_or_left(tmp_path:
                 assert has_route(node, subnet), (node.name, name)
             assert node.network.faults() == []
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None:
-    async def story(world: World) -> bool:
+    async def scenario(world: World) -> bool:
         root = tmp_path / str(world.seed)
         for name in ("node-1", "node-2"):
             remember(root, name, "10.244.77.0/24")
@@ -175,14 +175,14 @@ def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None
         assert await reaches(pods[0], pods[2])
         return True
 
-    assert any(simulate(story, seed=seed) for seed in range(50))
+    assert any(simulate(scenario, seed=seed) for seed in range(50))
 
 
 @pytest.mark.slow
 def test_a_node_claims_more_subnets_when_full_and_releases_them(tmp_path: Path) -> None:
     network = load_spec("network: {type: gossip, podCIDR: 10.244.0.0/26, subnetLen: 30}").network
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         first, second = await start_nodes(world, network, tmp_path, count=2)
         there = await second.add_pod()
         pods = [await first.add_pod() for _ in range(7)]
@@ -204,11 +204,11 @@ def test_a_node_claims_more_subnets_when_full_and_releases_them(tmp_path: Path) 
             await first.add_pod()
         assert not first.network.faults()
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_returning_node_leaves_its_old_subnet_to_the_current_owner(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         remember(tmp_path, "node-0", "10.244.2.0/24", "10.244.9.0/24")
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         # The subnet of node-2 from the start: without the query, node-0 would have kept it.
@@ -216,14 +216,14 @@ def test_a_returning_node_leaves_its_old_subnet_to_the_current_owner(tmp_path: P
         assert subnets_of(nodes[2]) == ["10.244.2.0/24"]
         assert any("10.244.2.0/24, this node's previous subnet" in x for x in world.trace.lines)
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_pods_move_when_merging_halves_have_claimed_the_same_subnet(tmp_path: Path) -> None:
     network = load_spec("network: {type: gossip, podCIDR: 10.244.0.0/26, subnetLen: 30}").network
 
-    async def story(world: World) -> bool:
+    async def scenario(world: World) -> bool:
         nodes = await start_nodes(world, network, tmp_path / str(world.seed), count=2)
         first, second = nodes
         world.fabric.partition([first.host], [second.host])
@@ -252,7 +252,7 @@ def test_pods_move_when_merging_halves_have_claimed_the_same_subnet(tmp_path: Pa
         await world.until(lambda: not second.network.faults(), within_s=400)
         return True
 
-    assert any(simulate(story, seed=seed) for seed in range(50))
+    assert any(simulate(scenario, seed=seed) for seed in range(50))
 
 
 @pytest.mark.slow
@@ -260,7 +260,7 @@ def test_an_unresolvable_collision_is_reported_once(tmp_path: Path) -> None:
     text = "network: {type: gossip, podCIDR: 10.244.0.0/28, subnetLen: 29}\nnodes: 2"
     network = load_spec(text).network
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         remember(tmp_path, "node-0", "10.244.0.8/29")
         world.fabric.default = LinkQuality(loss=1.0)
         first, second = await start_nodes(world, network, tmp_path, count=2)
@@ -276,11 +276,11 @@ def test_an_unresolvable_collision_is_reported_once(tmp_path: Path) -> None:
         told = [line for line in world.trace.lines if "no other subnet is free" in line]
         assert len(told) == 1
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_node_keeps_its_routes_when_it_leaves_its_first_subnet(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         # node-0 cannot learn that node-1 has this subnet.
         remember(tmp_path, "node-0", "10.244.1.0/24")
         world.fabric.default = LinkQuality(loss=1.0)
@@ -299,11 +299,11 @@ def test_a_node_keeps_its_routes_when_it_leaves_its_first_subnet(tmp_path: Path)
         told = "node-0 also claimed 10.244.1.0/24 and keeps it; this node now has 10.244.4.0/24"
         assert any(fault.startswith(told) for fault in second.network.faults())
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_packets_detour_around_a_broken_link_and_return_to_it(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=4)
         first, second, *_ = nodes
         await world.until(lambda: has_route(first, "10.244.1.0/24"), within_s=1)
@@ -329,14 +329,14 @@ def test_packets_detour_around_a_broken_link_and_return_to_it(tmp_path: Path) ->
         assert "via 172.17.4.202 dev tunl0" in await first.run("ip", "route", "get", there.ip)
         assert await reaches(here, there)
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_both_sides_of_any_broken_link_find_a_detour_within_two_seconds(
     tmp_path: Path,
 ) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=50)
         await world.until(lambda: world.loop.time() > 3)
         pairs = [(nodes[at], nodes[49 - at]) for at in range(6)]
@@ -362,12 +362,12 @@ def test_both_sides_of_any_broken_link_find_a_detour_within_two_seconds(
             assert [fault.split()[0] for fault in end.network.faults()] == [other.name]
             assert [fault.split()[0] for fault in other.network.faults()] == [end.name]
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_nodes_that_start_together_know_each_other_and_send_few_packets(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=30)
         assert all(has_route(node, f"10.244.{n}.0/24") for node in nodes for n in range(30))
         await world.until(lambda: world.loop.time() > 5)
@@ -375,11 +375,11 @@ def test_nodes_that_start_together_know_each_other_and_send_few_packets(tmp_path
         assert packets < 50
         assert all(not node.network.faults() for node in nodes)
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_node_that_never_starts_has_failed(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=4, later=1)
         first, *_, late = nodes
         # It may still be starting.
@@ -391,11 +391,11 @@ def test_a_node_that_never_starts_has_failed(tmp_path: Path) -> None:
         await world.until(lambda: has_route(first, "10.244.3.0/24"), within_s=5)
         assert first.network.faults() == []
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_packets_do_not_loop_when_no_path_is_left(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         first, second, third = nodes
         await world.until(lambda: has_route(first, "10.244.2.0/24"), within_s=1)
@@ -411,15 +411,15 @@ def test_packets_do_not_loop_when_no_path_is_left(tmp_path: Path) -> None:
         assert sum(counter.packets for counter in sent.values()) - before < 10
         await world.until(lambda: not has_route(first, "10.244.2.0/24"), within_s=20)
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_the_daemon_keeps_probing_after_its_tunnel_device_is_deleted(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         first, second = await start_nodes(world, NETWORK, tmp_path, count=2)
         await world.until(lambda: has_route(first, "10.244.1.0/24"), within_s=1)
         first.kernel.root.link_del("tunl0")
         await second.crash()
         await world.until(lambda: "failed: node-1" in first.network.faults(), within_s=20)
 
-    simulate(story)
+    simulate(scenario)

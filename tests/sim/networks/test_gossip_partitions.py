@@ -140,7 +140,7 @@ class Cluster:
         return self.world.agree(MemberState.ALIVE)
 
 
-STORIES = st.lists(
+SCENARIOS = st.lists(
     st.tuples(
         st.sampled_from(["cut", "heal", "add", "add", "add", "delete", "wait"]),
         st.integers(0, NODES - 1),
@@ -151,14 +151,14 @@ STORIES = st.lists(
 
 
 @settings(max_examples=examples(30), deadline=None)
-@given(STORIES, st.integers(0, 2**32 - 1))
+@given(SCENARIOS, st.integers(0, 2**32 - 1))
 def test_no_address_has_two_pods_after_all_partitions_heal(
-    tmp_path_factory: pytest.TempPathFactory, story: list[tuple[str, int, int]], seed: int
+    tmp_path_factory: pytest.TempPathFactory, scenario: list[tuple[str, int, int]], seed: int
 ) -> None:
     cluster = Cluster(seed, tmp_path_factory.getbasetemp())
     world = cluster.world
     world.until(world.agree, 60)
-    for kind, node, count in story:
+    for kind, node, count in scenario:
         if kind == "cut":
             world.cut(world.hosts[: count % NODES], world.hosts[count % NODES :])
         elif kind == "heal":

@@ -18,7 +18,7 @@ ALL = "node-0\nnode-1\nnode-2\n"
 
 
 def test_nodes_find_each_other_and_report_silent_ones(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         first, second, third = nodes
         assert await second.run("beacon") != ALL
@@ -40,11 +40,11 @@ def test_nodes_find_each_other_and_report_silent_ones(tmp_path: Path) -> None:
         await world.until(lambda: not first.network.faults())
         assert await third.run("which", "beacon") == "/usr/bin/beacon\n"
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_network_with_etcd_runs_the_same_way(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         flannel = load_spec("network: {type: flannel, backend: host-gw}").network
         one, two = await start_nodes(world, flannel, tmp_path, count=2, etcd=True)
         here, there = await one.add_pod(), await two.add_pod()
@@ -55,4 +55,4 @@ def test_a_network_with_etcd_runs_the_same_way(tmp_path: Path) -> None:
         assert result is not None
         assert result.ok
 
-    simulate(story)
+    simulate(scenario)

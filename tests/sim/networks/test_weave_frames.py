@@ -97,7 +97,7 @@ async def start(
 
 @pytest.mark.parametrize("password", [None, b"secret"], ids=["plain", "encrypted"])
 def test_bridges_are_one_segment(password: bytes | None) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two, three = await start(world, 3, MeshSettings(password=password))
         for here in (one, two, three):
             for there in (one, two, three):
@@ -112,7 +112,7 @@ def test_bridges_are_one_segment(password: bytes | None) -> None:
             1414 if password else 1438
         ] * 2
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.parametrize("mtu", [1376, 8000])
@@ -120,7 +120,7 @@ def test_bridges_are_one_segment(password: bytes | None) -> None:
 def test_a_connection_of_pods_carries_data(mtu: int) -> None:
     data = bytes(range(256)) * 2000
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two = await start(world, 2, mtu=mtu)
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -134,11 +134,11 @@ def test_a_connection_of_pods_carries_data(mtu: int) -> None:
         assert await reader.readexactly(len(data)) == data
         writer.close()
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_packets_that_are_too_big_for_the_mesh() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two = await start(world, 2, mtu=8000)
         with one.network.open_ping() as sock:
             sock.send(two.pod_ip, 1, bytes(4000), dont_fragment=False)
@@ -149,11 +149,11 @@ def test_packets_that_are_too_big_for_the_mesh() -> None:
             assert (answer.icmp_type, answer.code) == (3, 4)
         assert one.kernel.root.path_mtu(parse_ip(two.pod_ip)) == 1438
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_link_fault_and_a_detour_around_it() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two, three = await start(world, 3)
         world.fabric.partition([one.host], [two.host])
         assert not await one.pings(two)
@@ -169,11 +169,11 @@ def test_a_link_fault_and_a_detour_around_it() -> None:
         world.fabric.heal()
         await world.until(lambda: len(one.mesh.connections) == 2, within_s=400)
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_the_nodes_firewall_stops_the_mesh() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two = await start(world, 2)
         rules: Any = one.kernel.root.netfilter
         rules.restore("*filter\n-A INPUT -p udp --dport 6783 -j DROP\nCOMMIT\n")
@@ -182,11 +182,11 @@ def test_the_nodes_firewall_stops_the_mesh() -> None:
         reasons = [e.connection.close_reason for e in one.events if hasattr(e, "connection")]
         assert "timed out waiting for UDP heartbeat" in reasons
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_a_trace_shows_every_peer_on_the_path() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         _, two, three = nodes = await start(world, 3, MeshSettings(discovery=False))
         assert await two.pings(three)
         wanted = TraceFilter.icmp(0, 7, b"the probe")
@@ -205,4 +205,4 @@ def test_a_trace_shows_every_peer_on_the_path() -> None:
         ]
         assert f"weave {names[0]} > {names[1]}: IP 10.32.0.2 > 10.32.0.3: ICMP" in relayed.packet
 
-    simulate(story)
+    simulate(scenario)

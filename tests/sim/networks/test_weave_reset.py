@@ -24,7 +24,7 @@ async def until_reached(pod: Sandbox, ip: str) -> None:
 
 
 def test_a_node_that_hides_is_exposed_again_for_its_next_pod(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two = await start_nodes(world, Weave(Prefix.parse("10.32.0.0/12")), tmp_path, count=2)
         there = await two.add_pod()
         before = (await one.run("weave", "expose")).split()
@@ -37,11 +37,11 @@ def test_a_node_that_hides_is_exposed_again_for_its_next_pod(tmp_path: Path) -> 
         assert [here.ip] == before
         assert " 10.40.0.1/12 " in await one.run("ip", "-4", "addr", "show", "weave")
 
-    simulate(story)
+    simulate(scenario)
 
 
 def test_after_a_reset_pods_have_new_addresses_and_are_reached(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, Weave(Prefix.parse("10.32.0.0/12")), tmp_path, count=3)
         one, two, _ = nodes
         here, there = await one.add_pod(), await two.add_pod()
@@ -54,4 +54,4 @@ def test_after_a_reset_pods_have_new_addresses_and_are_reached(tmp_path: Path) -
         assert renewed.ip in await one.run("weave", "ps")
         assert here.ip not in await one.run("weave", "ps")
 
-    simulate(story)
+    simulate(scenario)

@@ -43,7 +43,7 @@ async def until_taken_over(world: World, nodes: list[SimulatedNode], lost: Simul
 @pytest.mark.slow
 @pytest.mark.parametrize("returns_early", [False, True])
 def test_a_deleted_node_comes_back(tmp_path: Path, returns_early: bool) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         nodes = await start_nodes(world, Weave(POOL), tmp_path, count=3)
         one, two, three = nodes
         for node in nodes:
@@ -71,12 +71,12 @@ def test_a_deleted_node_comes_back(tmp_path: Path, returns_early: bool) -> None:
         assert len(found) == len({*found}) == 3 + sum(len(node.pods) for node in nodes) + guests
         assert not [fault for node in nodes for fault in node.network.faults()]
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_a_deleted_node_that_had_just_started_is_taken_over(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two, three = await start_nodes(world, Weave(POOL), tmp_path, count=3)
         later = one.add_node()
         for lost in (three, later):
@@ -90,12 +90,12 @@ def test_a_deleted_node_that_had_just_started_is_taken_over(tmp_path: Path) -> N
             lost.api.nodes.remove(lost.name)
             await until_taken_over(world, [one, two], lost)
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_a_removed_node_releases_its_addresses_immediately(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two, three = await start_nodes(world, Weave(POOL), tmp_path, count=3)
         await three.add_pod()
         await asyncio.sleep(10)
@@ -111,14 +111,14 @@ def test_a_removed_node_releases_its_addresses_immediately(tmp_path: Path) -> No
             assert three.entry.ip not in await node.run("weave", "status", "targets")
             assert len((await node.run("weave", "status", "connections")).splitlines()) == 1
 
-    simulate(story)
+    simulate(scenario)
 
 
 @pytest.mark.slow
 def test_a_node_that_is_reset_twice_waits_for_an_address(tmp_path: Path) -> None:
     """The second reset cancels its request, which only the other peer can grant."""
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         one, two = await start_nodes(world, Weave(POOL), tmp_path, count=2)
         await two.kill()
         for _ in range(2):
@@ -130,4 +130,4 @@ def test_a_node_that_is_reset_twice_waits_for_an_address(tmp_path: Path) -> None
         await asyncio.sleep(60)
         assert len(await addresses([one])) == 1
 
-    simulate(story)
+    simulate(scenario)

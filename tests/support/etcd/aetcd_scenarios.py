@@ -181,15 +181,15 @@ async def status_and_members(client: Any) -> Seen:
     return seen
 
 
-STORIES = (keys_and_values, transactions, leases, watches, locks, status_and_members)
+SCENARIOS = (keys_and_values, transactions, leases, watches, locks, status_and_members)
 
 
 async def main(endpoint: str) -> None:
-    told: dict[str, Seen] = {}
-    for story in STORIES:
+    results: dict[str, Seen] = {}
+    for scenario in SCENARIOS:
         async with _client(endpoint) as client:
-            told[story.__name__] = await asyncio.wait_for(story(client), TIMEOUT_S)
-    print(json.dumps(told, default=repr))
+            results[scenario.__name__] = await asyncio.wait_for(scenario(client), TIMEOUT_S)
+    print(json.dumps(results, default=repr))
 
 
 if __name__ == "__main__":

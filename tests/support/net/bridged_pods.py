@@ -76,14 +76,14 @@ class BridgedPods:
 P = TypeVar("P", bound=BridgedPods)
 
 
-def play(pods: Callable[[], P], story: Callable[[P], Coroutine[Any, Any, None]]) -> None:
+def run_scenario(pods: Callable[[], P], scenario: Callable[[P], Coroutine[Any, Any, None]]) -> None:
     """Run a scenario with pods in virtual time."""
     loop = SimLoop()
 
     async def run() -> None:
         made = pods()
         try:
-            await story(made)
+            await scenario(made)
         finally:
             await made.close()
 

@@ -73,7 +73,7 @@ def main() -> None:
         start(*cli, "controlplane", *shared)
         start(*cli, "node", "--name", "node-0", "--underlay", NEAR_IP, *shared)
         wait_for("node-0 is ready", lambda: is_ready(podwire))
-        print(json.dumps(story(podwire, ("nsenter", "-n", "-t", str(far.pid)))))
+        print(json.dumps(scenario(podwire, ("nsenter", "-n", "-t", str(far.pid)))))
     except BaseException:
         sys.stderr.write((home / "log").read_text())
         raise
@@ -84,7 +84,7 @@ def main() -> None:
         shell(f"rm -rf {home}")
 
 
-def story(podwire: Podwire, far: tuple[str, ...]) -> dict[str, object]:
+def scenario(podwire: Podwire, far: tuple[str, ...]) -> dict[str, object]:
     """What the real node sees of a pod, and the pod of the real node."""
     podwire.kubectl("run", "web", "--image=nginx")
     podwire.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=60s")

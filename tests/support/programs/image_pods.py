@@ -15,7 +15,7 @@ from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.shell.http import Exchange
 from podwire.emulator.userland.workloads.context import ContainerContext
-from tests.support.net.bridged_pods import LIMIT_S, BridgedPods, play
+from tests.support.net.bridged_pods import LIMIT_S, BridgedPods, run_scenario
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -117,6 +117,6 @@ class ImagePods(BridgedPods):
         await asyncio.sleep(0.1)  # their connections close
 
 
-def in_virtual_time(story: Callable[[ImagePods], Coroutine[Any, Any, None]]) -> None:
+def in_virtual_time(scenario: Callable[[ImagePods], Coroutine[Any, Any, None]]) -> None:
     """Run a scenario in virtual time."""
-    play(ImagePods, story)
+    run_scenario(ImagePods, scenario)

@@ -10,7 +10,7 @@ from podwire.emulator.userland.redis.core.cli_format import shown
 from podwire.emulator.userland.redis.core.resp import Reply, ReplyParser, encode_request
 from podwire.emulator.userland.redis.daemon import Surroundings, serve
 from podwire.emulator.userland.shell.files import MemoryFiles
-from tests.support.net.bridged_pods import LIMIT_S, BridgedPods, play
+from tests.support.net.bridged_pods import LIMIT_S, BridgedPods, run_scenario
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -124,6 +124,6 @@ class RedisPods(BridgedPods):
                 await pod.stop()
 
 
-def in_virtual_time(story: Callable[[RedisPods], Coroutine[Any, Any, None]]) -> None:
+def in_virtual_time(scenario: Callable[[RedisPods], Coroutine[Any, Any, None]]) -> None:
     """Run a scenario in virtual time."""
-    play(RedisPods, story)
+    run_scenario(RedisPods, scenario)

@@ -98,14 +98,14 @@ def test_durations_are_readable(seconds: float, text: str) -> None:
 
 
 def on_a_node(
-    story: Callable[[Kernel, RoleEnv], Coroutine[object, object, None]],
+    scenario: Callable[[Kernel, RoleEnv], Coroutine[object, object, None]],
 ) -> None:
     async def main(world: World) -> None:
         kernel = Kernel("node-0", clock=world.loop.time, rng=random.Random(1))
         kernel.root.link_add("eth0", "dummy")
         kernel.root.link_set("eth0", up=True)
         kernel.root.addr_add("eth0", parse_ip("10.0.0.1"), 24)
-        await story(kernel, RoleEnv(world.clock, random.Random(1), LOG))
+        await scenario(kernel, RoleEnv(world.clock, random.Random(1), LOG))
 
     simulate(main)
 
@@ -113,7 +113,7 @@ def on_a_node(
 def test_only_lasting_changes_of_routes_are_logged(
     lines: Callable[[], list[str]],
 ) -> None:
-    async def story(kernel: Kernel, env: RoleEnv) -> None:
+    async def scenario(kernel: Kernel, env: RoleEnv) -> None:
         root = kernel.root
         RouteNotices([root.main], env)
         there = Prefix.parse("10.2.1.0/24")
@@ -137,7 +137,7 @@ def test_only_lasting_changes_of_routes_are_logged(
         await asyncio.sleep(1)
         assert lines() == ["route removed: 10.2.1.0/24 via 10.0.0.3 dev eth0"]
 
-    on_a_node(story)
+    on_a_node(scenario)
 
 
 def test_both_sides_log_why_a_bgp_session_went_down() -> None:

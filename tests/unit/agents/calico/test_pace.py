@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine
 
 
-def simulated(story: Coroutine[object, object, float]) -> float:
+def simulated(scenario: Coroutine[object, object, float]) -> float:
     """Run in virtual time."""
     loop = SimLoop()
     with contextlib.closing(loop):
-        return loop.run_until_complete(story)
+        return loop.run_until_complete(scenario)
 
 
 async def rest(took_s: float, changes_s: float, every_s: float, nodes: int = 1) -> float:

@@ -162,12 +162,12 @@ def test_other_subnets_are_rejected(subnet: str) -> None:
     )
 )
 def test_incremental_changes_add_up_to_the_final_routes(
-    story: list[tuple[str, MemberState, list[int]] | dict[str, str]],
+    scenario: list[tuple[str, MemberState, list[int]] | dict[str, str]],
 ) -> None:
     routes, known = routes_among([]), {}
     members: dict[str, MemberRecord] = {}
     helpers: dict[str, str] = {}
-    for step in story:
+    for step in scenario:
         if isinstance(step, dict):
             helpers = step
             routes.set_next_hops(step)

@@ -348,9 +348,9 @@ async def test_a_failing_program_that_ignores_the_signal_is_killed_after_the_gra
     dead = {"tcpSocket": {"port": 81}, "periodSeconds": 0.05, "failureThreshold": 2}
     sleeper = {"name": "c", "image": "busybox", "args": ["sleep", "3600"], "livenessProbe": dead}
     async with node(tmp_path) as world:
-        world.create("deaf", sleeper, terminationGracePeriodSeconds=1)
-        await world.api.until(lambda: world.container("deaf").get("restartCount", 0) >= 1)
-        assert world.container("deaf")["lastState"]["terminated"]["exitCode"] == 137
+        world.create("unresponsive", sleeper, terminationGracePeriodSeconds=1)
+        await world.api.until(lambda: world.container("unresponsive").get("restartCount", 0) >= 1)
+        assert world.container("unresponsive")["lastState"]["terminated"]["exitCode"] == 137
 
 
 @pytest.mark.slow

@@ -41,7 +41,7 @@ class Program:
 def test_a_program_runs_unless_it_is_down_or_slow() -> None:
     program, told = Program(), list[str]()
 
-    async def story(_: World) -> None:
+    async def scenario(_: World) -> None:
         faults = ProgramFaults("node-1", float)
         running = asyncio.create_task(faults.run(KUBE_PROXY, program, told.append))
         for at_s, cuts in ((1, [DOWN]), (2, []), (3, [SLOW]), (8, [])):
@@ -51,7 +51,7 @@ def test_a_program_runs_unless_it_is_down_or_slow() -> None:
         running.cancel()
         await asyncio.wait([running])
 
-    simulate(story)
+    simulate(scenario)
     # While it is slow, it runs until it is ready, every two seconds.
     assert program.began == [0, 2, 5, 7.1, 8]
     assert program.ended == [1, 3, 5.1, 7.2, 9]
@@ -62,8 +62,8 @@ def test_an_error_in_the_program_is_propagated() -> None:
     async def fail(_: object) -> None:
         raise LookupError("no rules")
 
-    async def story(_: World) -> None:
+    async def scenario(_: World) -> None:
         await ProgramFaults("node-1", float).run(KUBE_PROXY, fail, print)
 
     with pytest.raises(LookupError, match="no rules"):
-        simulate(story)
+        simulate(scenario)

@@ -185,7 +185,7 @@ async def test_a_missing_process_is_reported_clearly(tmp_path: Path) -> None:
 async def test_unread_input_closes_the_connection_instead_of_being_lost(
     tmp_path: Path,
 ) -> None:
-    async def deaf(call: Call) -> AsyncGenerator[object, None]:
+    async def ignore_input(call: Call) -> AsyncGenerator[object, None]:
         yield "ready"
         await asyncio.Event().wait()
 
@@ -193,10 +193,10 @@ async def test_unread_input_closes_the_connection_instead_of_being_lost(
         for number in range(MAX_FEED_ITEMS + 1):
             yield number
 
-    server = ControlServer({"deaf": deaf}, LOG)
+    server = ControlServer({"ignore_input": ignore_input}, LOG)
     await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
-        stream = client.stream("deaf", feed=pieces())
+        stream = client.stream("ignore_input", feed=pieces())
         assert await anext(stream) == "ready"
         with pytest.raises(ControlError, match="the process disconnected"):
             await anext(stream)

@@ -574,11 +574,11 @@ def test_every_change_of_rules_invalidates_cached_flows() -> None:
 def test_a_packet_over_the_loopback_device_is_counted_and_advances_its_connection_once() -> None:
     node = Node()
     here, there = ("127.0.0.1", 40000), ("127.0.0.1", 80)
-    story = (
+    segments = (
         (here, there, SYN), (there, here, SYNACK), (here, there, ACK),
         (here, there, FIN), (there, here, ACK), (there, here, FIN), (here, there, ACK),
     )  # fmt: skip
-    for (src, sport), (dst, dport), flags in story:
+    for (src, sport), (dst, dport), flags in segments:
         data = tcp(src, sport, dst, dport, flags)
         assert isinstance(node.send(data, out_dev="lo"), Packet)
         assert isinstance(node.receive(data, in_dev="lo"), Packet)

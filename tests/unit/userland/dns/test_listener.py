@@ -134,7 +134,7 @@ def test_partial_messages_over_tcp_close_only_their_connection() -> None:
     server = NameServer()
     server.add_service("web", "10.96.0.5")
 
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         wire = Wire(server, pods.client)
         await wire.listener.start()
         for data, answers in ((whole[:1], 0), (whole[:20], 0), (b"\0\3abc", 0), (whole * 2, 2)):
@@ -146,4 +146,4 @@ def test_partial_messages_over_tcp_close_only_their_connection() -> None:
             assert answer.count(bytes([10, 96, 0, 5])) == answers
         wire.listener.close()
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

@@ -35,20 +35,20 @@ async def post(pods: ImagePods, pod: ImagePod, port: int) -> bytes:
 
 @pytest.mark.parametrize("image", ["jmalloc/echo-server", "registry.k8s.io/echoserver:1.10"])
 def test_an_echo_has_the_whole_body(image: str) -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = pods.run(image)
         await asyncio.sleep(1)
         assert BODY in await post(pods, pod, 8080)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_apache_passes_on_the_whole_body() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pods.services["echo"] = [pods.run("jmalloc/echo-server").ip]
         pods.mounted["/usr/local/apache2/conf/httpd.conf"] = (PROXY.encode(), 0.0)
         proxy = pods.run("httpd")
         await pods.until(lambda: "resuming normal operations" in proxy.log)
         assert BODY in await post(pods, proxy, 80)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

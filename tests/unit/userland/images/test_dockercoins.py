@@ -29,7 +29,7 @@ async def speed(pods: ImagePods, webui: ImagePod, seconds: float) -> float:
 
 
 def test_rng_serves_one_request_at_a_time() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         rng = pods.run("training/dockercoins-rng:1.0")
         began = pods.clock.time()
         answers = await asyncio.gather(*(pods.ask(rng, "/32") for _ in range(5)))
@@ -49,11 +49,11 @@ def test_rng_serves_one_request_at_a_time() -> None:
         line = r'10\.2\.59\.2 - - \[09/May/2018 13:58:4\d\] "GET /32 HTTP/1\.1" 200 -\n'
         assert len(re.findall(line, requests)) == 5
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_hasher_serves_many_requests_at_a_time() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         hasher = pods.run("dockercoins/hasher:v0.1")
         began = pods.clock.time()
         answers = await asyncio.gather(
@@ -66,12 +66,12 @@ def test_hasher_serves_many_requests_at_a_time() -> None:
         assert (await pods.ask(hasher, "/x"))[0].status == 404
         assert re.search(r'13:58:42 \+0000\] "POST / HTTP/1\.1" 200 64 0\.1\d\d\d\n', hasher.log)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.slow
 def test_more_workers_increase_throughput_until_rng_is_saturated() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         redis = SmallRedis()
         await redis.start(pods.client)
         pods.services = {
@@ -98,12 +98,12 @@ def test_more_workers_increase_throughput_until_rng_is_saturated() -> None:
         for name, data in redis.wallet.items():
             assert hashlib.sha256(data).hexdigest().encode() == name
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.slow
 def test_worker_waits_for_its_services() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         worker = pods.run("training/dockercoins-worker:1.0")
         waits = "ERROR:__main__:Waiting 10s and restarting.\n"
         await pods.until(lambda: waits in worker.log)
@@ -127,12 +127,12 @@ def test_worker_waits_for_its_services() -> None:
         assert worker.log.count(waits) == 4
         assert await worker.stop() == 0
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.slow
 def test_a_new_redis_is_found_by_worker_and_page() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         first, second = SmallRedis(), SmallRedis()
         await first.start(pods.client)
         pods.services = {
@@ -156,11 +156,11 @@ def test_a_new_redis_is_found_by_worker_and_page() -> None:
         await pods.until(lambda: int(second.values.get(b"hashes", b"0")) > 8)
         assert pods.clock.time() - began < 15
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_webui_has_a_page() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         webui = pods.run("training/dockercoins-webui:1.0")
         head, _ = await pods.ask(webui, "/")
         assert (head.status, head.get("Location")) == (302, "/index.html")
@@ -180,7 +180,7 @@ def test_webui_has_a_page() -> None:
         assert webui.log.startswith("WEBUI running on port 80\n")
         assert "getaddrinfo ENOTFOUND redis redis:6379" in webui.log
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_tag_that_was_never_built_cannot_be_pulled() -> None:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def test_echo_server_sends_messages_back() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = pods.run("jmalloc/echo-server")
         connector = StackConnector(pods.client)
         async with (
@@ -32,11 +32,11 @@ def test_echo_server_sends_messages_back() -> None:
         assert "| txt | hello\n" in pod.log
         assert "| bin | 2 byte(s)\n" in pod.log
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_kuard_drains_a_queue_and_exits() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         queue = pods.run("gcr.io/kuar-demo/kuard-amd64:blue")
         pods.services["queue"] = [queue.ip]
         base = "/memq/server/queues/keygen"
@@ -55,11 +55,11 @@ def test_kuard_drains_a_queue_and_exits() -> None:
         (stats,) = json.loads(body)["queues"]
         assert (stats["depth"], stats["dequeued"]) == (0, 3)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_kuard_takes_other_work_while_it_runs() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = pods.run("gcr.io/kuar-demo/kuard-amd64:blue", "/kuard")
         config = {"enable": True, "numToGen": 1, "exitOnComplete": True, "exitCode": 7}
         await pods.until(lambda: "Serving" in pod.log)
@@ -67,7 +67,7 @@ def test_kuard_takes_other_work_while_it_runs() -> None:
         assert await pod.ended() == 7
         assert "(ID 0 1/1) Item done" in pod.log
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_httpd_passes_requests_on() -> None:
@@ -79,7 +79,7 @@ def test_httpd_passes_requests_on() -> None:
         "ProxyPass /gone http://gone/\nProxyPass /closed http://web:81\n"
     )
 
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pods.services["web"] = [pods.run("jmalloc/echo-server").ip]
         pods.mounted = {path: (config.encode(), 0.0)}
         pod = pods.run("httpd")
@@ -93,11 +93,11 @@ def test_httpd_passes_requests_on() -> None:
         assert (await pods.ask(pod, "/closed/x"))[0].status == 503
         assert "AH00957: http: attempt to connect to web:81 failed" in pod.log
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_kuard_rejects_settings_of_the_wrong_type_and_keeps_running() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = pods.run("gcr.io/kuar-demo/kuard-amd64:blue")
         await pods.until(lambda: "Serving" in pod.log)
         wrong = json.dumps({"enable": True, "numToGen": "3"}).encode()
@@ -110,4 +110,4 @@ def test_kuard_rejects_settings_of_the_wrong_type_and_keeps_running() -> None:
         await pods.ask(pod, "/keygen", "PUT", right, port=8080)
         await pods.until(lambda: "3/3) Item done" in pod.log)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

@@ -15,7 +15,7 @@ SET = "/guestbook.php?cmd=set&key=messages&value=,first,a%20%22b%22"
 
 
 def test_messages_are_kept_in_redis() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         by_name = pods.run("gcr.io/google-samples/gb-frontend:v4", GET_HOSTS_FROM="dns")
         by_variable = pods.run(
             "gcr.io/google_samples/gb-frontend:v3",
@@ -40,11 +40,11 @@ def test_messages_are_kept_in_redis() -> None:
         await pods.until(lambda: "AH00094" in newer.log)
         assert b"[tcp://redis-follower:6379]" in (await pods.ask(newer, GET))[1]
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_page_needs_nothing_from_elsewhere() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         frontend = pods.run("gcr.io/google-samples/gb-frontend:v4")
         head, page = await pods.ask(frontend, "/")
         assert head.get("Content-Type") == "text/html"
@@ -57,4 +57,4 @@ def test_page_needs_nothing_from_elsewhere() -> None:
         assert '"GET /controllers.js HTTP/1.1" 200 ' in frontend.log
         assert frontend.log.count("AH00558") == 2
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

@@ -35,19 +35,19 @@ async def started(pods: ImagePods, image: str) -> ImagePod:
     ],
 )
 def test_a_text_echo_has_the_bytes_of_the_request(image: str, port: int) -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = await started(pods, image)
         agents = (b"User-Agent", b"first"), (b"User-Agent", b"second")
         sent = request(TARGET, (b"X-A", VALUE), *agents)
         reply = await exchange(pods.client.open_connection(pod.ip, port), sent)
         assert [each for each in (TARGET, VALUE, b"first", b"second") if each not in reply] == []
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.parametrize(("image", "port"), [("traefik/whoami", 80), (ECHO_BASIC, 3000)])
 def test_a_json_echo_has_repeated_empty_and_large_headers(image: str, port: int) -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = await started(pods, image)
         sent = request(b"/api", (b"x-a", VALUE), (b"X-A", b""), (b"Cookie", b"c" * 90_000))
         reply = await exchange(pods.client.open_connection(pod.ip, port), sent)
@@ -55,11 +55,11 @@ def test_a_json_echo_has_repeated_empty_and_large_headers(image: str, port: int)
         assert headers["X-A"] == ["Dvořák \ufffd\xa0", ""]
         assert headers["Cookie"] == ["c" * 90_000]
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_connection_stays_usable_around_a_non_ascii_target_in_parts() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = await started(pods, ECHO_BASIC)
         reader, writer = await pods.client.open_connection(pod.ip, 3000)
         post = b"POST %s HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n\xff\xff"
@@ -73,7 +73,7 @@ def test_a_connection_stays_usable_around_a_non_ascii_target_in_parts() -> None:
         assert replies.count(b"HTTP/1.1 200 OK") == 3
         assert b"\r\nX-A: %s\r\n" % VALUE in replies
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.parametrize(
@@ -86,18 +86,18 @@ def test_a_connection_stays_usable_around_a_non_ascii_target_in_parts() -> None:
     ids=["two hosts", "two lengths", "too large"],
 )
 def test_ambiguous_and_oversized_heads_are_rejected(headers: list[tuple[bytes, bytes]]) -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         pod = await started(pods, "traefik/whoami")
         reader, writer = await pods.client.open_connection(pod.ip, 80)
         writer.write(request(TARGET, *headers).encode())
         assert await reader.readline() == b"HTTP/1.1 400 Bad Request\r\n"
         writer.transport.abort()
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_httpd_forwards_bytes_without_hop_by_hop_headers() -> None:
-    async def story(pods: ImagePods) -> None:
+    async def scenario(pods: ImagePods) -> None:
         modules = "".join(
             f"LoadModule {name}_module modules/mod_{name}.so\n"
             for name in ("mpm_event", "unixd", "authz_core", "proxy", "proxy_http")
@@ -115,4 +115,4 @@ def test_httpd_forwards_bytes_without_hop_by_hop_headers() -> None:
             found = Message.parse(message).by_name()
             assert (found[b"x-a"], found[b"x-e"], found.get(b"x-hop")) == ([VALUE], [b""], None)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

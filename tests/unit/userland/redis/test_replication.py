@@ -17,7 +17,7 @@ async def follow(pods: RedisPods, replica: Pod, master: Pod, version: str = "7.0
 
 
 def test_a_replica_has_the_data_and_follows() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         master, replica = pods.pod(), pods.pod()
         await master.start()
         await master.ask("SET", "messages", ",first")
@@ -51,11 +51,11 @@ def test_a_replica_has_the_data_and_follows() -> None:
         assert await replica.stop() == 0
         assert await master.stop() == 0
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_master_that_comes_back_empty_empties_its_replicas() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         master, replica = pods.pod(), pods.pod()
         options = ("--save", "")
         await master.start(*options, version="2.8.19")
@@ -72,11 +72,11 @@ def test_a_master_that_comes_back_empty_empties_its_replicas() -> None:
         await master.ask("SET", "messages", "new")
         await pods.until_reply(replica, "new", "GET", "messages")
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_short_interruption_costs_only_what_was_missed() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         master, replica = pods.pod(), pods.pod()
         await master.start()
         await follow(pods, replica, master)
@@ -87,11 +87,11 @@ def test_a_short_interruption_costs_only_what_was_missed() -> None:
         assert replica.logged("Successful partial resynchronization with master.")
         assert master.logged("Partial resynchronization request from 10.2.59.3:6379 accepted.")
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_replica_takes_over_and_the_others_follow_it() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         first, second, third = pods.pod(), pods.pod(), pods.pod()
         await first.start()
         await first.ask("SET", "a", "1")
@@ -108,11 +108,11 @@ def test_a_replica_takes_over_and_the_others_follow_it() -> None:
         await pods.until_reply(first, "3", "GET", "c")
         assert "role:slave" in await first.ask("INFO", "replication")
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_password_is_given_to_the_master() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         master, replica = pods.pod(), pods.pod()
         await master.start("--requirepass", "secret")
         await replica.start("--replicaof", master.ip, "6379")
@@ -120,4 +120,4 @@ def test_a_password_is_given_to_the_master() -> None:
         await replica.ask("CONFIG", "SET", "masterauth", "secret")
         await pods.until_reply(replica, "master_link_status:up", "INFO", "replication")
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)

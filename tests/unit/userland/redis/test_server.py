@@ -18,7 +18,7 @@ MAX_IDLE_BYTES = 200_000
 
 
 def test_messages_reach_subscribers_and_monitors() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod, other = pods.pod(), pods.pod()
         await pod.start()
         listener, monitor = await pod.connect(other), await pod.connect()
@@ -32,11 +32,11 @@ def test_messages_reach_subscribers_and_monitors() -> None:
         assert line.startswith("1525874322.")
         assert line.endswith('"PUBLISH" "news" "hello"')
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_waiting_client_gets_the_first_element() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         clients = [await pod.connect() for _ in range(2)]
@@ -52,14 +52,14 @@ def test_a_waiting_client_gets_the_first_element() -> None:
         assert await pod.ask("BLPOP", "none", "30") == "(nil)"
         assert asyncio.get_running_loop().time() - began == pytest.approx(30, abs=0.1)
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_stopped_server_runs_no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would keep removing expired keys, and hold them all in memory until then."""
     woken: list[_Daemon] = []
 
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         # This client stays until the server closes the connection.
@@ -70,12 +70,12 @@ def test_a_stopped_server_runs_no_timers(monkeypatch: pytest.MonkeyPatch) -> Non
         await asyncio.sleep(20)
         client.writer.close()
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
     assert not woken
 
 
 def test_oversized_requests_and_replies_are_rejected() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         connection = await pod.connect()
@@ -91,11 +91,11 @@ def test_oversized_requests_and_replies_are_rejected() -> None:
             await pod.ask("MGET", *["a"] * 100)
         assert await pod.ask("PING") == "PONG"
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_partial_command_does_not_block_other_clients() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         slow, gone = await pod.connect(), await pod.connect()
@@ -109,11 +109,11 @@ def test_a_partial_command_does_not_block_other_clients() -> None:
         assert await slow.receive() == "OK"
         assert await pod.ask("GET", "a") == '"hello"'
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_the_memory_has_a_limit() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         connection = await pod.connect()
@@ -137,11 +137,11 @@ def test_the_memory_has_a_limit() -> None:
         assert await connection.ask("SET", "last", value) == "OK"
         assert await connection.ask("EXISTS", "key0", "last") == "(integer) 1"
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_data_is_saved_and_loaded_again() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         await pod.ask("HSET", "wallet", "one", "1")
@@ -154,11 +154,11 @@ def test_data_is_saved_and_loaded_again() -> None:
         assert await pod.ask("HGETALL", "wallet") == '1) "one"\n2) "1"'
         assert await pod.ask("TTL", "soon") == "(integer) 90"
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_shutdown_stops_the_program() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
         connection = await pod.connect()
@@ -168,11 +168,11 @@ def test_shutdown_stops_the_program() -> None:
         assert not pod.logged("DB saved")
         assert await pod.stop() == 0
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_a_volatile_policy_spares_keys_without_a_ttl() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod, value = pods.pod(), "x" * 100_000
         await pod.start("--maxmemory", "1mb", "--maxmemory-policy", "volatile-lru")
         connection = await pod.connect()
@@ -185,11 +185,11 @@ def test_a_volatile_policy_spares_keys_without_a_ttl() -> None:
         replies = [await connection.ask("SET", f"new{number}", value) for number in range(9)]
         assert replies[-1].startswith("(error) OOM")
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 def test_an_old_version_has_its_own_messages() -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start(version="5.0.14")
         assert await pod.ask("AUTH", "a") == "(error) ERR Client sent AUTH, but no password is set"
@@ -201,13 +201,13 @@ def test_an_old_version_has_its_own_messages() -> None:
         assert await pod.ask("AUTH", "a") == "(error) ERR invalid password"
         assert await pod.ask("AUTH", "secret") == "OK"
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
 
 
 @pytest.mark.parametrize("replicas", [False, True])
 @pytest.mark.slow
 def test_an_idle_server_costs_little(*, replicas: bool) -> None:
-    async def story(pods: RedisPods) -> None:
+    async def scenario(pods: RedisPods) -> None:
         others = [pods.pod() for _ in range(8)]
         options = ["--replicaof", others[0].ip, "6379"] if replicas else []
         await others[0].start()
@@ -225,4 +225,4 @@ def test_an_idle_server_costs_little(*, replicas: bool) -> None:
             tracemalloc.stop()
         assert cost < MAX_IDLE_BYTES, f"{cost:.0f} bytes"
 
-    in_virtual_time(story)
+    in_virtual_time(scenario)
