@@ -26,7 +26,7 @@ CORES = {
     "policies": ["agents/networkpolicy/core"],
     "gateway": [
         "emulator/kube/gateway",
-        "emulator/userland/gateway/core",
+        "emulator/userland/gateway/core.py",
         "agents/controllers/gateway/core",
     ],
     "reach": ["emulator/reach/core"],
