@@ -310,6 +310,8 @@ LATER: Final = (
     ("agents.apiserver.rbac.following", "agents.apiserver.rbac.derived_state"),
     ("agents.calico.cni.core.wiring", "agents.calico.cni.core.pod_links"),
     ("agents.calico.felix.core.reading", "agents.calico.felix.core.state_reader"),
+    ("agents.calico.node.autodetection", "agents.calico.core.autodetection"),
+    ("agents.calico.store.client", "agents.calico.resource_client"),
     ("agents.controllers.job.core.counting", "agents.controllers.job.core.pod_counts"),
     ("agents.controllers.job.core.ending", "agents.controllers.job.core.outcome"),
     ("agents.flannel.programming", "agents.flannel.kernel_sync"),

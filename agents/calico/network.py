@@ -429,7 +429,7 @@ def _too_small(pod_cidr: Prefix, block_size: int) -> UsageError:
 
 def _autodetection(fields: Fields) -> str:
     if text := fields.text("ipAutodetectionMethod", ""):
-        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.core.autodetection import parse_method
 
         try:
             parse_method(text)

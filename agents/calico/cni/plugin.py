@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
-    from podwire.agents.calico.store.client import ResourceClient
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.net.stack.kernel import Kernel

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Awaitable, Callable
 
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.store.client import ResourceClient
 
 OUTPUTS: Final = ("ps", "wide", "yaml", "json", "name", "custom-columns=…")
 _COLUMNS: Final = "custom-columns"

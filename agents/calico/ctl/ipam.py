@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ctl.core.ipam_text import LeakedHandle, Leaks
     from podwire.agents.calico.ctl.main import Environment
-    from podwire.agents.calico.store.client import ResourceClient
+    from podwire.agents.calico.resource_client import ResourceClient
 
 # calicoctl parses the number as an int32.
 _INT32: Final = 1 << 31

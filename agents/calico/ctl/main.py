@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from podwire.agents.calico.ctl.commands import OUTPUTS, Commands
 from podwire.agents.calico.ctl.core import node_status
 from podwire.agents.calico.ctl.ipam import IpamCommands
-from podwire.agents.calico.store.client import ResourceClient
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:

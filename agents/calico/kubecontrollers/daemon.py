@@ -11,7 +11,7 @@ from podwire.agents.calico.kubecontrollers.cluster_policies import ClusterPolici
 from podwire.agents.calico.kubecontrollers.node import InformerView, NodeController
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
 from podwire.agents.calico.kubecontrollers.warning_events import WarningEvents
-from podwire.agents.calico.store.client import ResourceClient
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.notices import API_SERVER, ETCD
 from podwire.emulator.kube.client.events import EventRecorder

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from podwire.agents.calico.ipam.ipam import Ipam
-    from podwire.agents.calico.store.client import ResourceClient
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.kube.client.informer import SharedInformers
     from podwire.emulator.kube.client.rest import RestClient

@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from podwire.agents.calico.kubecontrollers.cluster_policies import ClusterPolicies
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.kube.client.informer import SharedInformers
 

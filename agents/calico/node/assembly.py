@@ -33,10 +33,10 @@ from podwire.agents.calico.node.bird import NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
 from podwire.agents.calico.resources.kinds import new_resource, resource_key
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.kubelet.core.node import node_labels
@@ -191,7 +191,7 @@ class CalicoNetwork(NodeNetwork):
 
     def _detect(self, method: str) -> tuple[Address, str, str]:
         """Return the address that a method selects, its interface and the log line."""
-        from podwire.agents.calico.node.autodetection import detect, parse_method
+        from podwire.agents.calico.core.autodetection import detect, parse_method
 
         config, ns = self._config, self._machine.kernel.root
 
@@ -367,7 +367,7 @@ class CalicoNetwork(NodeNetwork):
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Detect the address again; like upstream, keep it if the method finds none."""
-        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.core.autodetection import parse_method
         from podwire.agents.calico.node.system_pod import AUTODETECTION
 
         method, before = env.get(AUTODETECTION, ""), self._address
@@ -396,7 +396,7 @@ class CalicoNetwork(NodeNetwork):
         self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
     ) -> Sequence[Misconfiguration]:
         """See ``NodeNetwork.check_pod``."""
-        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.core.autodetection import parse_method
         from podwire.agents.calico.node.misconfigurations import wrong_interface_of
         from podwire.agents.calico.node.system_pod import AUTODETECTION
 

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.store.client import ResourceClient
 
 VERSION: Final = "v3.28.0"
 DEFAULT_POOL: Final = "default-ipv{}-ippool"

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ipam.core.pools import Pool
     from podwire.agents.calico.ipam.ipam import Ipam
+    from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
 
 # Reconcile at least this often, in case a change was missed (defaultResyncInterval).

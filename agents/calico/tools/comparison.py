@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.calico.ipam.core.errors import BlockNotEmptyError
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.kubecontrollers.core.conversion import namespace_profile
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.errors import AlreadyExistsError
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.etcd.client import EtcdClient

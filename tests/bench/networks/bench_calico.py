@@ -29,9 +29,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.ipam.ipam import Ipam
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.net import read_cidr
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.sockets.control import ControlClient

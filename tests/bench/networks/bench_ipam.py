@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING
 from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.core.order import block_order
 from podwire.agents.calico.ipam.ipam import Ipam
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.net import read_cidr
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.net.addr import format_ip

@@ -14,9 +14,9 @@ import pytest
 from podwire.agents.apiserver.config import StorageRoot
 from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.agents.calico.control_plane import calico_admission
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv

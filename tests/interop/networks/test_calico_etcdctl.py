@@ -14,8 +14,8 @@ from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.core.check import PREFIXES, check
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.node.startup import NodeFacts, start_node
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore, Query
 from podwire.emulator.base.clock import real_clock
 from podwire.etcd.client import EtcdClient

@@ -11,8 +11,8 @@ from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.kubecontrollers.node import NodeController
 from podwire.agents.calico.node.tunnel import TunnelAddresses
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.emulator.net.sim.world import World, simulate
 from tests.support.networks.calico_memory import MemoryDatastore
 

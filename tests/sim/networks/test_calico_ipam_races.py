@@ -27,6 +27,7 @@ from podwire.agents.calico.ipam.core.model import (
 )
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.kubecontrollers.node import NodeController
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.errors import DatastoreError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import (
     endpoint_name,
@@ -35,7 +36,6 @@ from podwire.agents.calico.resources.kinds import (
     to_stored,
 )
 from podwire.agents.calico.resources.net import read_cidr, read_ip
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Create, Datastore, EtcdDatastore, Query
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.host.role import RoleEnv

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from podwire.agents.calico.core.autodetection import detect, parse_method
 from podwire.agents.calico.network import Calico
-from podwire.agents.calico.node.autodetection import detect, parse_method
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import format_ip, parse_ip

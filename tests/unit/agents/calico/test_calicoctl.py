@@ -17,10 +17,10 @@ from podwire.agents.calico.ctl.core.tables import box, columns, wrap
 from podwire.agents.calico.ctl.main import Environment, run_calicoctl
 from podwire.agents.calico.ipam.core.model import handle_key
 from podwire.agents.calico.ipam.ipam import Ipam
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.agents.calico.resources.net import read_ip
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import PodwireError
 from tests.support.networks.calico_memory import MemoryDatastore

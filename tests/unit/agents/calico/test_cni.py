@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.agents.calico import resource_client as client
 from podwire.agents.calico.cni.core.conf import CONF_FILE, NODENAME_FILE, host_interface
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.node import tunnel
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import IPIP, TunnelAddresses
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.errors import CniError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import (
     endpoint_name,
@@ -27,8 +29,6 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
 )
 from podwire.agents.calico.resources.net import read_ip
-from podwire.agents.calico.store import client
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Query, Update
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DoesNotExistError,
@@ -20,7 +21,6 @@ from podwire.agents.calico.resources.errors import (
     ValidationError,
 )
 from podwire.agents.calico.resources.kinds import kind_named, new_resource, parse_key, resource_key
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import (
     MAX_TXN_OPS,
     Change,

@@ -12,9 +12,9 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOption
 from podwire.agents.calico.ipam.core.pools import Reservations
 from podwire.agents.calico.kubecontrollers.core.ipam_garbage import IpamGarbage, PodFacts, PodKey
 from podwire.agents.calico.kubecontrollers.node import NodeController, pod_facts
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.net import read_cidr
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.emulator.net.addr import Addr, format_ip
 from tests.support.networks.calico_cluster import cluster
 

@@ -17,6 +17,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import (
 )
 from podwire.agents.calico.kubecontrollers.core.mirroring import Cluster, plan
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import (
     endpoint_name,
     key_of_resource,
@@ -25,7 +26,6 @@ from podwire.agents.calico.resources.kinds import (
     to_stored,
 )
 from podwire.agents.calico.resources.validation.resource import prepare
-from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.kube.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY

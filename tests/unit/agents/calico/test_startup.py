@@ -11,7 +11,7 @@ from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.kubecontrollers.core.mirroring import Cluster, plan
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
-from podwire.agents.calico.store.client import ResourceClient
+from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.store.datastore import Query
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.kubelet.core.node import node_labels

@@ -1,0 +1,1 @@
+"""Decisions of calico-node itself (pure); each of Calico's components has a separate ``core``."""
