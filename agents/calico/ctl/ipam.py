@@ -28,9 +28,11 @@ from podwire.emulator.net.addr import Addr, format_ip
 if TYPE_CHECKING:
     import argparse
 
+    from podwire.agents.calico.ctl.commands import Console
     from podwire.agents.calico.ctl.core.ipam_text import LeakedHandle, Leaks
-    from podwire.agents.calico.ctl.main import Environment
     from podwire.agents.calico.resource_client import ResourceClient
+    from podwire.agents.calico.store.datastore import Datastore
+    from podwire.emulator.base.clock import Clock
 
 # calicoctl parses the number as an int32.
 _INT32: Final = 1 << 31
@@ -39,12 +41,19 @@ _INT32: Final = 1 << 31
 class IpamCommands:
     """The commands; each returns the exit code."""
 
-    def __init__(self, env: Environment, client: ResourceClient, version: str) -> None:
-        self._datastore = env.datastore
-        self._console = env.console
+    def __init__(
+        self,
+        datastore: Datastore,
+        clock: Clock,
+        console: Console,
+        client: ResourceClient,
+        version: str,
+    ) -> None:
+        self._datastore = datastore
+        self._console = console
         self._client = client
         self._version = version
-        self._ipam = Ipam(env.datastore, env.clock)
+        self._ipam = Ipam(datastore, clock)
 
     async def show(self, args: argparse.Namespace) -> int:
         """Show the usage of pools, borrowed addresses, the user of an address, or the settings."""

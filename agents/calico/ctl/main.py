@@ -182,7 +182,7 @@ async def _run(args: argparse.Namespace, env: Environment) -> int:
     if args.verb == "node":
         return await _node_status(env)
     if args.verb == "ipam":
-        ipam = IpamCommands(env, client, VERSION)
+        ipam = IpamCommands(env.datastore, env.clock, env.console, client, VERSION)
         action: Callable[[argparse.Namespace], Awaitable[int]] = getattr(ipam, args.action)
         return await action(args)
     if args.verb == "datastore":

@@ -5,7 +5,6 @@ Source: projectcalico/calico libcalico-go/lib/ipam/interface.go.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from podwire.agents.calico.ipam.affinity import CONFLICTS, RETRIES, Affinities
@@ -18,7 +17,13 @@ from podwire.agents.calico.ipam.core.model import (
     block_key,
     block_prefix,
 )
-from podwire.agents.calico.ipam.core.pools import Pool, pool_of, read_pools
+from podwire.agents.calico.ipam.core.pools import (
+    BlockUtilization,
+    Pool,
+    PoolUtilization,
+    pool_of,
+    read_pools,
+)
 from podwire.agents.calico.ipam.release import ReleaseOutcome, Releaser
 from podwire.agents.calico.resources.errors import DoesNotExistError
 from podwire.agents.calico.resources.kinds import resource_prefix
@@ -35,24 +40,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.release import ReleaseOutcome
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.base.clock import Clock
-
-
-@dataclass(frozen=True, slots=True)
-class BlockUtilization:
-    """How full a block is."""
-
-    cidr: Prefix
-    capacity: int
-    available: int
-
-
-@dataclass(frozen=True, slots=True)
-class PoolUtilization:
-    """A pool and its blocks; the last of all is named "orphaned allocation blocks"."""
-
-    name: str
-    cidr: Prefix
-    blocks: tuple[BlockUtilization, ...]
 
 
 class Ipam:

@@ -14,7 +14,6 @@ import dataclasses
 import functools
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.bird.core.config import CALICO_TIMERS
 from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
 from podwire.agents.bird.families import merged, run_each
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
@@ -28,8 +27,7 @@ from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.ipam.ipam import Ipam
-from podwire.agents.calico.network import bird_ctl
-from podwire.agents.calico.node.bird import NodeBird, bfd_options
+from podwire.agents.calico.node.bird import TIMERS, NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
@@ -37,6 +35,7 @@ from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
 from podwire.agents.calico.resources.kinds import new_resource, resource_key
+from podwire.agents.calico.settings import bird_ctl
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.kubelet.core.node import node_labels
@@ -57,9 +56,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.felix.core.apply import Dataplane
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.node.inspector import Inspector
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
@@ -73,11 +72,9 @@ if TYPE_CHECKING:
 RETRY_S: Final = 0.2
 # Concurrent requests to the API server, for the Namespaces and annotations of new pods.
 MAX_REQUESTS: Final = 2
-# Calico's timers, but connect immediately: a node listens before the others learn of it.
-TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 
-def warm_up(network: Calico) -> None:
+def warm_up(network: CalicoNetworkSettings) -> None:
     """Compute what is the same on every node, once in the process that they are forked from."""
     for first in network.pools:
         pool = Pool(first.cidr, first.ipip_mode, first.vxlan_mode, first.nat_outgoing)
@@ -85,13 +82,13 @@ def warm_up(network: Calico) -> None:
         learn_rules(full_text(compute(state).tables), version=state.version)
 
 
-class CalicoNetwork(NodeNetwork):
+class CalicoNode(NodeNetwork):
     """See ``NodeNetwork``."""
 
     daemons = ("calico-felix", "confd", "bird")
     network_up = ("CalicoIsUp", "Calico is running on this node")
 
-    def __init__(self, network: Calico, machine: Machine) -> None:
+    def __init__(self, network: CalicoNetworkSettings, machine: Machine) -> None:
         config, env, kernel = machine.config, machine.env, machine.kernel
         self._config = config
         self._settings = network
@@ -489,3 +486,7 @@ class CalicoNetwork(NodeNetwork):
         except (ApiError, ApiUnreachableError) as error:
             # The pod has its network; the annotations are only informative.
             self._env.log.warning("cannot annotate pod %s/%s: %s", pod.namespace, pod.name, error)
+
+
+# The class's name in the first release.
+CalicoNetwork = CalicoNode

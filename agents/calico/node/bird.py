@@ -9,7 +9,7 @@ import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.config import BGP_PORT, BfdOptions, SpeakerConfig
+from podwire.agents.bird.core.config import BGP_PORT, CALICO_TIMERS, BfdOptions, SpeakerConfig
 from podwire.agents.bird.core.events import PeerListChanged, SessionUp
 from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.speaker import Speaker
@@ -18,9 +18,9 @@ from podwire.agents.bird.ctl.server import BirdControl
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.agents.bird.wire_speaker import WireSpeaker
-from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.readiness import until_established
 from podwire.agents.calico.resources.net import bird_name
+from podwire.agents.calico.settings import bird_ctl
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip, parse_address
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.events import Event, MessageTap
     from podwire.agents.bird.core.states import State
     from podwire.agents.bird.observers import BmpClient, MrtLog
-    from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.role import RoleEnv
@@ -48,9 +48,11 @@ UNKNOWN_PEER_TIMEOUT_S: Final = 5.0
 RESPAWN_S: Final = 1.0
 # The file that ``mrtMessages`` writes, below the node's "/".
 MRT_FILE: Final = "var/log/calico/{}/messages.mrt"
+# Calico's timers, but connect immediately: a node listens before the others learn of it.
+TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 
-def bfd_options(settings: Calico) -> BfdOptions | None:
+def bfd_options(settings: CalicoNetworkSettings) -> BfdOptions | None:
     """Return the BFD options of every session; None without BFD."""
     if (bfd := settings.bfd) is None:
         return None
@@ -70,7 +72,7 @@ class NodeBird(WireSpeaker):
     Unlike its base class, it uses the host's sockets for sessions between nodes where it can.
     """
 
-    def __init__(self, settings: Calico, machine: Machine, version: int = 4) -> None:
+    def __init__(self, settings: CalicoNetworkSettings, machine: Machine, version: int = 4) -> None:
         super().__init__(
             machine.sockets,
             SpeakerConfig(machine.config.ip, afi=Afi.of_version(version)),

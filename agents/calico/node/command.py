@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.calico.network import bird_ctl
+from podwire.agents.calico.settings import bird_ctl
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, os_error_text
 
@@ -32,9 +32,9 @@ def calicoctl_command(
 
     async def run(ctx: ShellContext, argv: list[str]) -> int:
         # Imported lazily: every import costs memory in each node.
+        from podwire.agents.calico.ctl.bird_socket import query_bird
         from podwire.agents.calico.ctl.commands import Console
         from podwire.agents.calico.ctl.main import Environment, run_calicoctl
-        from podwire.agents.calico.tools.calicoctl import query_bird
 
         given = await _read_input(ctx) if "-" in argv else ""
 

@@ -18,15 +18,18 @@ from podwire.emulator.net.addr import format_ip, ip_version
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.resources.edits import Resources
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.net.topology import Machine
 
 
 def expected_resources(
-    config: NodeConfig, settings: Calico, present: Resources, nodes: Mapping[str, Machine]
+    config: NodeConfig,
+    settings: CalicoNetworkSettings,
+    present: Resources,
+    nodes: Mapping[str, Machine],
 ) -> Resources:
     """Return the resources of a new cluster, and the pools and peers of users with its values."""
     found = [new_resource("ClusterInformation", "default", {"datastoreReady": True})]
@@ -43,7 +46,7 @@ def expected_resources(
     return {(each["kind"], name_of(each)): each for each in found}
 
 
-def _pools(settings: Calico, present: list[Resource]) -> Iterator[Resource]:
+def _pools(settings: CalicoNetworkSettings, present: list[Resource]) -> Iterator[Resource]:
     for first in map(checked, map(default_pool, settings.pools)):
         cidr = read_cidr(first["spec"]["cidr"])
         pools = [
@@ -56,7 +59,9 @@ def _pools(settings: Calico, present: list[Resource]) -> Iterator[Resource]:
             yield new_resource("IPPool", name_of(each), first["spec"] | immutable)
 
 
-def _node(settings: Calico, name: str, machine: Machine, present: Resource | None) -> Resource:
+def _node(
+    settings: CalicoNetworkSettings, name: str, machine: Machine, present: Resource | None
+) -> Resource:
     """Return a Node with the AS, rack and prefix lengths of its machine."""
     references = [{"nodeName": name, "orchestrator": "k8s"}]
     node: Resource = copy_json(present or new_resource("Node", name, {"orchRefs": references}))

@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from podwire.agents.calico.cni.plugin import Refusal
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.node.bird import NodeBird
     from podwire.agents.calico.node.reasons import Counterfactuals
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.mirror import Mirror
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.reasons import Question, Reason
@@ -29,7 +29,11 @@ class Inspector:
     """Explains the lost packets, failed sessions and waiting pods of one node."""
 
     def __init__(
-        self, config: NodeConfig, settings: Calico, mirror: Mirror, birds: Mapping[int, NodeBird]
+        self,
+        config: NodeConfig,
+        settings: CalicoNetworkSettings,
+        mirror: Mirror,
+        birds: Mapping[int, NodeBird],
     ) -> None:
         self._config, self._settings, self._mirror, self._birds = config, settings, mirror, birds
         self._batch: Counterfactuals | None = None

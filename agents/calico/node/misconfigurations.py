@@ -19,7 +19,7 @@ from podwire.emulator.net.addr import format_ip, ip_version
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.net.topology import Address
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 def misconfigurations(
     config: NodeConfig,
-    calico: Calico,
+    calico: CalicoNetworkSettings,
     items: Mapping[str, KVPair],
     missing_passwords: Sequence[str],
     detected: Sequence[Address],

@@ -11,8 +11,8 @@ from podwire.emulator.net.addr import Prefix, format_ip
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.net.topology import Topology
 
@@ -21,7 +21,7 @@ NODE_ADDRESSES: Final = "node-addresses"
 LOOPBACKS: Final = Prefix.parse("172.22.0.0/16")
 
 
-def initial_resources(config: NodeConfig, settings: Calico) -> list[Resource]:
+def initial_resources(config: NodeConfig, settings: CalicoNetworkSettings) -> list[Resource]:
     """Return the BGPConfiguration of a new cluster with an AS per rack, and its peers."""
     spec: dict[str, Any] = {"nodeToNodeMeshEnabled": settings.mesh}
     pools = [each for each in (config.balancer_pool, config.balancer_pool6) if each is not None]

@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.calico.cni.plugin import Refusal
-    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.resources.edits import Edit, Resources
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.reasons import Question
 
@@ -59,7 +59,12 @@ class Counterfactuals:
     """A node's copy of the datastore at one moment; ``is_strict`` is that of ``Scene``."""
 
     def __init__(
-        self, config: NodeConfig, settings: Calico, items: Mapping[str, KVPair], *, is_strict: bool
+        self,
+        config: NodeConfig,
+        settings: CalicoNetworkSettings,
+        items: Mapping[str, KVPair],
+        *,
+        is_strict: bool,
     ) -> None:
         self._config, self._settings, self._is_strict = config, settings, is_strict
         self._topology = config.topology

@@ -23,8 +23,7 @@ from podwire.agents.calico.felix.core.model import Block, Host
 from podwire.agents.calico.felix.core.network import network_of, workload_route
 from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.ipam.core.pools import pool_of, read_pools
-from podwire.agents.calico.node.assembly import TIMERS
-from podwire.agents.calico.node.bird import link_address
+from podwire.agents.calico.node.bird import TIMERS, link_address
 from podwire.agents.calico.node.tunnel import KINDS, address_of, needed_pools, with_address
 from podwire.agents.calico.resources.kinds import resource_key
 from podwire.agents.calico.store.datastore import KVPair

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.cni.core.conf import NODENAME_FILE
 from podwire.agents.calico.ipam.affinity import RETRIES
-from podwire.agents.calico.network import FirstPool
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DoesNotExistError,
@@ -26,6 +25,7 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
 )
 from podwire.agents.calico.resources.net import read_cidr, version_of
+from podwire.agents.calico.settings import FirstPool
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ Source: projectcalico/calico libcalico-go/lib/backend/model/resource.go, lib/nam
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.emulator.kube.apimachinery.objects import copy_json
@@ -16,7 +16,14 @@ from podwire.emulator.kube.apimachinery.objects import copy_json
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.agents.calico.store.datastore import KVPair
+    class Stored(Protocol):
+        """A value from the datastore, such as a ``KVPair``."""
+
+        @property
+        def value(self) -> Any: ...
+        @property
+        def revision(self) -> int: ...
+
 
 Resource = dict[str, Any]
 
@@ -220,7 +227,7 @@ def to_stored(resource: Resource) -> Resource:
     return stored
 
 
-def from_stored(kvp: KVPair) -> Resource | None:
+def from_stored(kvp: Stored) -> Resource | None:
     """A copy of a stored resource with its ``metadata.resourceVersion``; None if it is invalid."""
     if not isinstance(kvp.value, dict) or not isinstance(kvp.value.get("metadata"), dict):
         return None

@@ -6,24 +6,17 @@ All arguments after podwire's own options go to calicoctl, also ``--help``.
 from __future__ import annotations
 
 import argparse
-import asyncio
 import functools
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.output_file import write_output_file
 from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.net.aio.unix_streams import open_unix
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import Cluster
     from podwire.etcd.core.access import EtcdAccess
-
-# As in the real calicoctl.
-BIRD_TIMEOUT_S: Final = 2.0
-# The longest line of BIRD's table.
-MAX_LINE: Final = 64 * 1024
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -45,6 +38,7 @@ async def run(args: argparse.Namespace, cluster: Cluster) -> int:
     """Run calicoctl on a node; returns its exit code."""
     import random
 
+    from podwire.agents.calico.ctl.bird_socket import query_bird
     from podwire.agents.calico.ctl.commands import Console
     from podwire.agents.calico.ctl.main import Environment, run_calicoctl
     from podwire.agents.calico.store.datastore import EtcdDatastore
@@ -96,29 +90,6 @@ def _access(etcd: dict[str, Any], password: str) -> EtcdAccess:
             f"--password is required: the cluster's etcd uses the user {known['user']!r}"
         )
     return EtcdAccess.parse(password=password if known["user"] else "", **known)
-
-
-async def query_bird(path: str, line: str) -> list[str]:
-    """Send a command to BIRD's control socket; returns the reply without its last line.
-
-    Raises OSError if BIRD does not answer in time.
-    """
-    from podwire.agents.calico.ctl.core.node_status import END
-
-    async with asyncio.timeout(BIRD_TIMEOUT_S):
-        reader, writer = await open_unix(path, limit=MAX_LINE)
-        try:
-            await reader.readline()
-            writer.write(f"{line}\n".encode())
-            lines: list[str] = []
-            while data := await reader.readline():
-                text = data.decode("utf-8", "replace").rstrip("\n")
-                if text.startswith(END):
-                    return lines
-                lines.append(text)
-            raise ConnectionResetError("bird closed its control socket")
-        finally:
-            writer.close()
 
 
 def _out(text: str) -> None:

@@ -16,8 +16,8 @@ from podwire.agents.flannel.core.config import parse_network_config
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, parse_options
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
-from podwire.agents.flannel.network import Flannel
 from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.flannel.settings import FlannelNetworkSettings
 from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
@@ -60,7 +60,7 @@ def warm_up(network: Prefix) -> None:
         learn_rules(rules.restore_text(rules.jumps), version=network.version)
 
 
-class FlannelNetwork(NodeNetwork):
+class FlannelNode(NodeNetwork):
     """See ``NodeNetwork``."""
 
     daemons = ("flannel",)
@@ -74,7 +74,7 @@ class FlannelNetwork(NodeNetwork):
         )
         (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
         network = machine.config.pod_network
-        assert isinstance(network, Flannel)
+        assert isinstance(network, FlannelNetworkSettings)
         self._public_ip = dict(network.public_ips).get(machine.config.name, "")
         self._options = network.iface._replace(public_ip=self._public_ip)
         self._backend_type = network.backend
@@ -352,3 +352,7 @@ def _options(config: NodeConfig, ip: int) -> str:
     etcd = [each for each in config.relays if each.name == "etcd"]
     urls = ",".join(f"http://{format_ip(each.ip)}:{each.port}" for each in etcd)
     return f"FLANNELD_IFACE={format_ip(ip)}\nFLANNELD_ETCD_ENDPOINTS={urls}\n"
+
+
+# The class's name in the first release.
+FlannelNetwork = FlannelNode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.flannel.node.assembly import FlannelNetwork
+from podwire.agents.flannel.node.assembly import FlannelNode
 from podwire.agents.networkpolicy.core.policies import Layout
 from podwire.agents.networkpolicy.keeper import PolicyKeeper
 from podwire.emulator.host.control.wants import Wants, restart_command
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 LAYOUT: Final = Layout("network-policies", "cni0", "POD-POLICY", "policy-")
 
 
-class FlannelWithPolicies(FlannelNetwork):
+class FlannelWithPolicies(FlannelNode):
     """See ``NodeNetwork``."""
 
     def __init__(self, machine: Machine) -> None:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from podwire.agents.flannel.core.backend import desired_state
 from podwire.agents.flannel.core.config import BackendConfig
 from podwire.agents.flannel.core.lease import parse_vxlan_data
-from podwire.agents.flannel.network import Flannel
 from podwire.agents.flannel.node.daemon import PREFIX
 from podwire.agents.flannel.node.lease_reasons import etcdctl
+from podwire.agents.flannel.settings import FlannelNetworkSettings
 from podwire.emulator.host.control.wants import (
     WantedChain,
     WantedDevice,
@@ -52,7 +52,7 @@ def flannel_wants(families: Sequence[Knowledge], now: float, config: NodeConfig)
 def _shared(network: NetworkConfig, config: NodeConfig, *, has_tunnels: bool) -> SharedSettings:
     """Return the settings on which the nodes must agree to reach each other's pods."""
     backend, first = network.backend, config.pod_network
-    assert isinstance(first, Flannel)
+    assert isinstance(first, FlannelNetworkSettings)
     values = {"Network": str(network.network), "Backend.Type": backend.type}
     if has_tunnels:
         values |= {"Backend.VNI": str(backend.vni), "Backend.Port": str(backend.vxlan_port)}
@@ -61,7 +61,9 @@ def _shared(network: NetworkConfig, config: NodeConfig, *, has_tunnels: bool) ->
     is_edited = backend != expected or network.network not in first.pod_cidrs
     repair = []
     if config.system_pods:
-        repair = [first.system_pod().restart()]
+        installed = first.system_pod()
+        assert installed is not None, "flannel has a DaemonSet"
+        repair = [installed.restart()]
     elif is_edited:
         restart = ["podwire", "exec", config.name, "--", *restart_command(FLANNELD).split()]
         repair = [etcdctl(config, *put), restart]

@@ -7,7 +7,7 @@ be absent.  None can be inside itself, so a packet is unpacked in as many steps 
 from __future__ import annotations
 
 import zlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.gossip.core import lzw
 from podwire.agents.gossip.core.errors import GossipMessageError
@@ -22,8 +22,14 @@ from podwire.agents.gossip.core.msgpack_fields import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.agents.gossip.core.keyring import KeyRing
     from podwire.agents.gossip.core.messages import Message
+
+    class Cipher(Protocol):
+        """What the encryption layer needs of a ``KeyRing``."""
+
+        def seal(self, data: bytes, extra: bytes) -> bytes: ...
+        def open(self, data: bytes, extra: bytes) -> bytes: ...
+
 
 # memberlist's UDPBufferSize: what fits into a frame of Ethernet, with room for tunnels.
 MAX_PACKET: Final = 1400
@@ -49,7 +55,7 @@ def emit_packet(
     messages: Sequence[bytes],
     *,
     crc: bool = False,
-    keys: KeyRing | None = None,
+    keys: Cipher | None = None,
     label: bytes = b"",
 ) -> bytes:
     """One datagram of messages that were emitted before.
@@ -64,7 +70,7 @@ def emit_packet(
     return emit_label(label) + data
 
 
-def parse_packet(data: bytes, *, keys: KeyRing | None = None, label: bytes = b"") -> list[Message]:
+def parse_packet(data: bytes, *, keys: Cipher | None = None, label: bytes = b"") -> list[Message]:
     """The messages of a datagram, all of them or a GossipMessageError."""
     data = remove_label(data, label)
     if keys is None and len(data) >= OVERHEAD and data[0] in (PADDED, UNPADDED):

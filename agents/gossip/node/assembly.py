@@ -28,7 +28,6 @@ from podwire.agents.gossip.core.serf.rpc import PORT as RPC_PORT
 from podwire.agents.gossip.core.streams import REMEMBERED, MemberState
 from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
 from podwire.agents.gossip.core.tags import NodeTags, parse_tags
-from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.node import reports
 from podwire.agents.gossip.node.command import SERF
 from podwire.agents.gossip.node.daemon import Directory, GossipDaemon
@@ -40,6 +39,7 @@ from podwire.agents.gossip.node.reports import STATES
 from podwire.agents.gossip.node.serf import SerfTools
 from podwire.agents.gossip.node.subnets import OwnSubnets
 from podwire.agents.gossip.node.tunnel_watch import TunnelWatch
+from podwire.agents.gossip.settings import GOSSIP
 from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
@@ -54,8 +54,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.node.keys import KeyFile
+    from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
@@ -85,7 +85,7 @@ class GossipNode(NodeNetwork):
     network_up = ("GossipIsUp", "This node advertises its pod subnets by gossip")
     host_ports = HOST_PORTS
 
-    def __init__(self, network: Gossip, machine: Machine) -> None:
+    def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         config = machine.config
         self._machine = machine
         self._network = network

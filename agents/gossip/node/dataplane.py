@@ -7,8 +7,8 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
-from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.node.traffic import IpipCounters
+from podwire.agents.gossip.settings import GOSSIP
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.wants import (
     FORWARDING_OF,

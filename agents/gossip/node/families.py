@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.routing import PodRoute
-    from podwire.agents.gossip.network import Gossip
+    from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.addr import Prefix
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class Dataplanes:
     """One ``Dataplane`` for each family, with the same methods."""
 
-    def __init__(self, network: Gossip, machine: Machine) -> None:
+    def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         self._network = network
         linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
         if 4 in network.ip_families:

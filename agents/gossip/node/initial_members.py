@@ -13,12 +13,14 @@ from podwire.emulator.net.addr import parse_ip
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.agents.gossip.network import Gossip
+    from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.net.addr import Prefix
 
 
-def tags_of(node: UnderlayEntry, network: Gossip, subnets: tuple[Prefix, ...]) -> NodeTags:
+def tags_of(
+    node: UnderlayEntry, network: GossipNetworkSettings, subnets: tuple[Prefix, ...]
+) -> NodeTags:
     """Return the tags of a node that has these subnets."""
     subnet6 = network.subnet6_of(subnets[0]) if subnets else None
     ports = node.vxlan_port, node.carrier_port
@@ -26,7 +28,7 @@ def tags_of(node: UnderlayEntry, network: Gossip, subnets: tuple[Prefix, ...]) -
 
 
 def planned_members(
-    nodes: Sequence[UnderlayEntry], network: Gossip, versions: bytes
+    nodes: Sequence[UnderlayEntry], network: GossipNetworkSettings, versions: bytes
 ) -> dict[str, MemberRecord]:
     """Return the first record of each node by its name, each with the first subnet of its share."""
     records = {}

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from pathlib import Path
 
-    from podwire.agents.gossip.network import Gossip
+    from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.kubelet.core.spec import PodSpec
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -46,7 +46,9 @@ class RoutedPods:
 
     plugin_type = "gossip"
 
-    def __init__(self, kernel: Kernel, root_dir: Path, network: Gossip, *, mtu: int) -> None:
+    def __init__(
+        self, kernel: Kernel, root_dir: Path, network: GossipNetworkSettings, *, mtu: int
+    ) -> None:
         self._network = network
         self.subnets: tuple[Prefix, ...] = ()
         self.take_subnet: Callable[[], None] = lambda: None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.network import GOSSIP
+from podwire.agents.gossip.settings import GOSSIP
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.addr import parse_address
 
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.routing import PodRoutes
-    from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.node.subnets import OwnSubnets
+    from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.net.addr import Prefix
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class DaemonState(NamedTuple):
     """What one node's daemon knows; its pods get addresses from the subnets ``in_use``."""
 
-    network: Gossip
+    network: GossipNetworkSettings
     member: Membership
     routes: PodRoutes
     subnets: OwnSubnets

@@ -8,7 +8,7 @@ from podwire.agents.gossip.core.links.report import NO_PROBLEMS, LinkProblem, pa
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
-from podwire.agents.gossip.network import GOSSIP
+from podwire.agents.gossip.settings import GOSSIP
 from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.wants import session

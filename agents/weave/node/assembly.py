@@ -31,7 +31,6 @@ from podwire.agents.weave.core.mesh.settings import PORT as MESH_PORT
 from podwire.agents.weave.core.mesh.settings import MeshSettings
 from podwire.agents.weave.core.report import EXPOSE, connections_report, ipam_report, make_report
 from podwire.agents.weave.core.status import ipam_status
-from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node.addresses import Addresses
 from podwire.agents.weave.node.command import weave_command
 from podwire.agents.weave.node.daemon import MeshDaemon
@@ -52,6 +51,7 @@ from podwire.agents.weave.node.node_addresses import NodeAddresses
 from podwire.agents.weave.node.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.node.policies import LAYOUT
 from podwire.agents.weave.node.takeover import Takeover
+from podwire.agents.weave.settings import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
-    from podwire.agents.weave.network import Weave
+    from podwire.agents.weave.settings import WeaveNetworkSettings
     from podwire.emulator.host.control.node_state import Tunnel
     from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.host.role import RoleEnv
@@ -114,7 +114,7 @@ class WeaveNode(NodeNetwork):
     network_up = ("WeaveIsUp", "Weave pod has set this")
     host_ports = (("tcp", MESH_PORT), ("udp", MESH_PORT), ("tcp", API_PORT))
 
-    def __init__(self, network: Weave, machine: Machine) -> None:
+    def __init__(self, network: WeaveNetworkSettings, machine: Machine) -> None:
         config, env = machine.config, machine.unit_env(WEAVE, machine.env)
         self._machine, self._network, self._env = machine, network, env
         self._nodes = config.nodes

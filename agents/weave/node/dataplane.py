@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.weave.network import WEAVE
+from podwire.agents.weave.settings import WEAVE
 from podwire.emulator.host.control.wants import (
     BRIDGE_FILTERING,
     FORWARDING,

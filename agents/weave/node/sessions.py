@@ -8,7 +8,7 @@ from podwire.agents.pod_network.protocol import Belief, ProtocolReport, belief_o
 from podwire.agents.weave.core.mesh.messages import Gossip, Tag
 from podwire.agents.weave.core.mesh.sleeve import SILENCE_S
 from podwire.agents.weave.core.mesh.topology_channel import NAME as TOPOLOGY
-from podwire.agents.weave.network import WEAVE
+from podwire.agents.weave.settings import WEAVE
 from podwire.emulator.host.control.wants import session
 
 if TYPE_CHECKING:

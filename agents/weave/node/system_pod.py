@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
-from podwire.agents.weave.network import WEAVE, WEAVE_NPC
 from podwire.agents.weave.node.http_api import PORT
+from podwire.agents.weave.settings import WEAVE, WEAVE_NPC
 
 
 def system_pod() -> SystemPod:

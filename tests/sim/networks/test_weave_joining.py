@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.weave.network import IN_ORDER, Weave
+from podwire.agents.weave.network import Weave
+from podwire.agents.weave.settings import IN_ORDER
 from podwire.emulator.net.addr import Prefix
 from podwire.networks import LinkQuality, World, simulate, start_nodes
 

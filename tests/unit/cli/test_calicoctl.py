@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.agents.calico.ctl import bird_socket
 from podwire.agents.calico.tools import calicoctl
 from podwire.emulator.base.errors import UsageError
 
@@ -50,10 +51,10 @@ def test_a_file_that_cannot_be_written_is_one_line(tmp_path: Path) -> None:
 async def test_an_unresponsive_bird_is_a_system_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(calicoctl, "BIRD_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(bird_socket, "BIRD_TIMEOUT_S", 0.05)
     path = str(tmp_path / "bird.ctl")
     with pytest.raises(OSError, match="No such file"):
-        await calicoctl.query_bird(path, "show protocols")
+        await bird_socket.query_bird(path, "show protocols")
     done = asyncio.Event()
 
     async def silent(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,6 +63,6 @@ async def test_an_unresponsive_bird_is_a_system_error(
 
     server = await asyncio.start_unix_server(silent, path)
     with pytest.raises(TimeoutError):
-        await calicoctl.query_bird(path, "show protocols")
+        await bird_socket.query_bird(path, "show protocols")
     done.set()
     server.close()

@@ -5,6 +5,7 @@ Source: projectcalico/calico libcalico-go/lib/ipam/{ipam,pools}.go determinePool
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.resources.errors import DatastoreError
@@ -166,3 +167,21 @@ class Reservations:
     def overlaps(self, block: Prefix) -> bool:
         """True if any address of a block is reserved."""
         return any(cidr.overlaps(block) for cidr in self._cidrs)
+
+
+@dataclass(frozen=True, slots=True)
+class BlockUtilization:
+    """How full a block is."""
+
+    cidr: Prefix
+    capacity: int
+    available: int
+
+
+@dataclass(frozen=True, slots=True)
+class PoolUtilization:
+    """A pool and its blocks; the last of all is named "orphaned allocation blocks"."""
+
+    name: str
+    cidr: Prefix
+    blocks: tuple[BlockUtilization, ...]

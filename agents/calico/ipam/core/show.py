@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.calico.ipam.core.block import AllocationBlock
-    from podwire.agents.calico.ipam.ipam import PoolUtilization
+    from podwire.agents.calico.ipam.core.pools import PoolUtilization
     from podwire.emulator.net.addr import Addr, Prefix
 
 

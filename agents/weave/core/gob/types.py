@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, cast
 
 from podwire.agents.weave.core.gob.cursor import (
     Cursor,
@@ -24,7 +24,14 @@ from podwire.agents.weave.core.gob.definitions import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from podwire.agents.weave.core.gob.stream import Definitions
+    class SenderTypes(Protocol):
+        """The types that a stream has defined, by number; see ``stream.Definitions``."""
+
+        def get(self, number: int) -> Definition: ...
+        def describe(self, number: int) -> str: ...
+        def reader(self, kind: GobType[T], number: int) -> Callable[[Cursor], T]: ...
+        def skipper(self, number: int) -> Callable[[Cursor], Any]: ...
+
 
 T = TypeVar("T")
 K = TypeVar("K")
@@ -59,7 +66,7 @@ class GobType(Generic[T]):
         """The definition of the type and of its parts with these numbers."""
         raise NotImplementedError
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], T]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], T]:
         """How to read a value that was written as the type ``number``; raises GobError."""
         raise NotImplementedError
 
@@ -81,7 +88,7 @@ class Basic(GobType[T]):
     def push(self, out: bytearray, value: T) -> None:
         self._push(out, value)
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], T]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], T]:
         if number != self.number:
             raise GobError(f"gob: {types.describe(number)} instead of {self.name}")
         return self._pull
@@ -130,7 +137,7 @@ class Slice(GobType[tuple[T, ...]]):
     def definition(self, number: int, parts: list[int]) -> Definition:
         return Definition(slice=SliceDefinition(Common(self.name, number), *parts))
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], tuple[T, ...]]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], tuple[T, ...]]:
         definition = types.get(number).slice
         if definition is None:
             raise GobError(f"gob: {types.describe(number)} instead of a slice")
@@ -155,7 +162,7 @@ class Map(GobType["Mapping[K, V] | None"]):
     def definition(self, number: int, parts: list[int]) -> Definition:
         return Definition(map=MapDefinition(Common(self.name, number), *parts))
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], Mapping[K, V]]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], Mapping[K, V]]:
         definition = types.get(number).map
         if definition is None:
             raise GobError(f"gob: {types.describe(number)} instead of a map")
@@ -194,7 +201,7 @@ class Struct(GobType[T]):
         fields = tuple(map(FieldDefinition, self.fields, parts))
         return Definition(struct=StructDefinition(Common(self.name, number), fields))
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], T]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], T]:
         definition = types.get(number).struct
         if definition is None:
             raise GobError(f"gob: {types.describe(number)} instead of a struct")
@@ -226,7 +233,7 @@ class Struct(GobType[T]):
 
         return pull
 
-    def _field_reader(self, name: str, types: Definitions, kind: int) -> Callable[[Cursor], Any]:
+    def _field_reader(self, name: str, types: SenderTypes, kind: int) -> Callable[[Cursor], Any]:
         if name not in self.fields:
             return types.skipper(kind)
         try:
@@ -252,5 +259,5 @@ class Pointer(GobType["T | None"]):
             raise AssertionError("gob: only fields of structs can be nil")
         self.target.push(out, value)
 
-    def reader(self, types: Definitions, number: int) -> Callable[[Cursor], T]:
+    def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], T]:
         return self.target.reader(types, number)

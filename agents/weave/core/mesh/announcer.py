@@ -10,17 +10,35 @@ upstream's, and other implementations receive the states and relays that they re
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.weave.core.channel import Connections
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Set
+    from collections.abc import Callable, Iterable, Set
 
     from podwire.agents.weave.core.mesh.carried import Carried, ChannelTable
     from podwire.agents.weave.core.mesh.connection import Connection
-    from podwire.agents.weave.core.mesh.mesh import Mesh
-    from podwire.emulator.net.stack.timers import Timer
+    from podwire.agents.weave.core.mesh.routes import Routes
+    from podwire.agents.weave.core.mesh.topology import Topology
+    from podwire.emulator.net.stack.timers import Timer, Timers
+
+    class AnnouncingMesh(Protocol):
+        """What an announcer needs of its ``Mesh``."""
+
+        now: float
+        timers: Timers
+        topology: Topology
+        routes: Routes
+        connections: dict[int, Connection]
+        expected: int
+        is_podwire: Callable[[str], bool]
+
+        @property
+        def size(self) -> int: ...
+        def has_output(self, connection: Connection) -> None: ...
+        def gossip(self, channel: Carried, update: Set[int]) -> None: ...
+
 
 # A peer with more neighbours than this, connected or expected, is part of a dense mesh.
 DENSE: Final = 8
@@ -43,7 +61,7 @@ MAX_DELAY_S: Final = 30.0
 class Announcer:
     """Sends the updates of the topology ``channel``, and the full state of all ``channels``."""
 
-    def __init__(self, mesh: Mesh, channel: Carried, channels: ChannelTable) -> None:
+    def __init__(self, mesh: AnnouncingMesh, channel: Carried, channels: ChannelTable) -> None:
         self._mesh, self._channel, self._channels = mesh, channel, channels
         self._name = mesh.topology.own.name
         self._unsent: set[int] = set()

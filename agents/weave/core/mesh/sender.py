@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from podwire.agents.weave.core.channel import Peers
     from podwire.agents.weave.core.mesh.carried import Carried
-    from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.agents.weave.core.mesh.routes import Routes
+    from podwire.agents.weave.core.mesh.topology import Topology
+
+    class SendingMesh(Protocol):
+        """What a sender needs of its ``Mesh``."""
+
+        topology: Topology
+        routes: Routes
+
+        def broadcast(self, channel: Carried, origin: int, update: bytes) -> None: ...
+        def unicast(self, channel: Carried, peer: int, data: bytes) -> bool: ...
 
 
 class Sender:
     """See ``ChannelSender``."""
 
-    def __init__(self, mesh: Mesh, channel: Carried) -> None:
+    def __init__(self, mesh: SendingMesh, channel: Carried) -> None:
         self._mesh, self._channel = mesh, channel
 
     @property

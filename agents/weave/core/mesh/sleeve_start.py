@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.weave.core.channel import MeshError
 from podwire.agents.weave.core.mesh.messages import Tag
@@ -10,13 +10,30 @@ from podwire.agents.weave.core.mesh.sleeve import SleeveLink
 
 if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.core.mesh.dataplane import DataPlane
     from podwire.agents.weave.core.mesh.features import Introduction
-    from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.agents.weave.core.mesh.settings import MeshSettings
+    from podwire.agents.weave.core.mesh.topology import Topology
+    from podwire.emulator.net.stack.timers import Timers
+
+    class ForwardingMesh(Protocol):
+        """What a sleeve link needs of its ``Mesh``."""
+
+        now: float
+        timers: Timers
+        settings: MeshSettings
+        topology: Topology
+        data_plane: DataPlane
+
+        @property
+        def patience_s(self) -> float: ...
+        def established(self, connection: Connection) -> None: ...
+
 
 OVERLAY: Final = "sleeve"
 
 
-def start_sleeve(mesh: Mesh, connection: Connection, remote: Introduction) -> None:
+def start_sleeve(mesh: ForwardingMesh, connection: Connection, remote: Introduction) -> None:
     """Begin to exchange datagrams with a peer that has introduced itself."""
     is_trusted = connection.trusts_peer and remote.trusts_us
     key = None if is_trusted else connection.wire.session_key

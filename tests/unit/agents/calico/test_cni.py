@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.calico import resource_client as client
+from podwire.agents.calico import resource_client
 from podwire.agents.calico.cni.core.conf import CONF_FILE, NODENAME_FILE, host_interface
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.ipam.core.model import IpamConfig
@@ -309,7 +309,7 @@ async def test_deleting_a_node_removes_only_its_resources(node: Node) -> None:
 async def test_a_deleted_pool_releases_its_blocks(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "POOL_DISABLE_WAIT_S", 0.0)
+    monkeypatch.setattr(resource_client, "POOL_DISABLE_WAIT_S", 0.0)
     ip = await node.add(Pod("web"))
     await node.resources.delete("IPPool", "default-ipv4-ippool")
     keys = await node.cluster.keys()
