@@ -129,7 +129,7 @@ class _Record:
     result: CalicoResult | None = None
 
 
-class Refusal(NamedTuple):
+class FailedRequest(NamedTuple):
     """What a pod that got no address asked for; ``pools`` is that of ``PodRequest``."""
 
     pools: Mapping[int, tuple[str, ...]]
@@ -181,7 +181,7 @@ class CalicoCni:
         self._programmed = programmed
         self._lock = asyncio.Lock()
         # Of the last ADD that failed, until an equal one succeeds.
-        self.refusal: Refusal | None = None
+        self.failed_request: FailedRequest | None = None
         target = self._root / CONF_FILE
         if not target.exists():
             _write(target, default_conf(node, mtu, families))
@@ -228,7 +228,7 @@ class CalicoCni:
     async def _add(
         self, conf: CalicoConf, node: str, container_id: str, netns: str, pod: PodLike
     ) -> CalicoResult:
-        asked = Refusal(dict.fromkeys(self._families, ()), {})
+        wanted = FailedRequest(dict.fromkeys(self._families, ()), {})
         try:
             await self._check_ready()
             namespace = await self._namespace_of(pod.namespace) if self._namespace_of else {}
@@ -236,13 +236,13 @@ class CalicoCni:
             annotations = (pod.obj.get("metadata") or {}).get("annotations") or {}
             request = read_request(conf, annotations, meta.get("annotations") or {}, self._families)
             labels = meta.get("labels") or {}
-            asked = Refusal(request.pools, labels)
+            wanted = FailedRequest(request.pools, labels)
             addresses = await self._addresses(conf, node, container_id, pod, request, labels)
         except PodwireError:
-            self.refusal = asked
+            self.failed_request = wanted
             raise
-        if asked == self.refusal:
-            self.refusal = None
+        if wanted == self.failed_request:
+            self.failed_request = None
         interface = host_interface(pod.namespace, pod.name)
         mac = format_mac(
             pod_links.connect(

@@ -96,7 +96,7 @@ class _Felix:
         self._ns = ns
         self._dirty = asyncio.Event()
         self._pace = Pace(env.clock.monotonic, config.min_sync_s)
-        self._resting: asyncio.Timeout | None = None
+        self._rest_timer: asyncio.Timeout | None = None
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, PREFIXES, None, env.log)
         # Watched only once VXLAN is in use; without it, the routes to blocks come from BGP.
@@ -137,9 +137,9 @@ class _Felix:
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
             self._read_again()
-            if self._resting is not None and any(x in key for key in keys for x in _POLICIES):
-                self._resting.reschedule(0)
-                self._resting = None
+            if self._rest_timer is not None and any(x in key for key in keys for x in _POLICIES):
+                self._rest_timer.reschedule(0)
+                self._rest_timer = None
         elif self._dataplane.elsewhere.changed or self._others.have_changed:
             self._dirty.set()
 
@@ -163,7 +163,7 @@ class _Felix:
             began = self._env.clock.monotonic()
             complete = False
             state = self._applied
-            is_simple = self._me is not None and not self._others.are_entangled
+            is_simple = self._me is not None and not self._others.share_tunnel_address
             if state is None or resync or self._is_stale or not is_simple:
                 state = self._read()
             if state.vxlan_enabled and not self._follows_blocks:
@@ -189,11 +189,11 @@ class _Felix:
 
     async def _rest(self, took_s: float) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None) as self._resting:
+            async with asyncio.timeout(None) as self._rest_timer:
                 try:
                     await self._pace.rest(took_s, self._dirty, self._nodes)
                 finally:
-                    self._resting = None
+                    self._rest_timer = None
 
     def _read(self) -> State:
         self._is_stale = False

@@ -427,11 +427,11 @@ class CalicoNode(NodeNetwork):
         """The settings in Calico's resources that cannot work on this node."""
         inspector = self._inspector
         return [
-            *(self._unworkable() or inspector.of_sessions()),
-            *inspector.of_pod(self._cni.refusal),
+            *(self._invalid_settings() or inspector.of_sessions()),
+            *inspector.of_pod(self._cni.failed_request),
         ]
 
-    def _unworkable(self) -> list[Misconfiguration]:
+    def _invalid_settings(self) -> list[Misconfiguration]:
         from podwire.agents.calico.node.misconfigurations import misconfigurations
 
         items = self._mirror.items
@@ -443,7 +443,7 @@ class CalicoNode(NodeNetwork):
         """The protocols that birdc has disabled, and the fields that keep packets from arriving."""
         for bird in self._birds.values():
             yield from bird.reasons(question, self._config.name)
-        if not self._unworkable():
+        if not self._invalid_settings():
             yield from self._inspector.of_traffic(question)
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:

@@ -13,7 +13,7 @@ from podwire.emulator.net.addr import format_ip, ip_version
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from podwire.agents.calico.cni.plugin import Refusal
+    from podwire.agents.calico.cni.plugin import FailedRequest
     from podwire.agents.calico.node.bird import NodeBird
     from podwire.agents.calico.node.reasons import Counterfactuals
     from podwire.agents.calico.settings import CalicoNetworkSettings
@@ -76,9 +76,9 @@ class Inspector:
             self._last = inputs, [*self._of_sessions(down, routers)]
         return self._last[1]
 
-    def of_pod(self, refusal: Refusal | None) -> list[Misconfiguration]:
+    def of_pod(self, failed_request: FailedRequest | None) -> list[Misconfiguration]:
         """Return the setting because of which a pod has got no address, if there is one."""
-        reason = self._counterfactuals().of_address(refusal) if refusal else None
+        reason = self._counterfactuals().of_address(failed_request) if failed_request else None
         return [_reported(reason)] if reason else []
 
     def _needed_routers(self) -> Iterator[int]:

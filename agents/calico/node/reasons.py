@@ -38,7 +38,7 @@ from podwire.emulator.net.addr import format_ip, ip_version, parse_address
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from podwire.agents.calico.cni.plugin import Refusal
+    from podwire.agents.calico.cni.plugin import FailedRequest
     from podwire.agents.calico.resources.edits import Edit, Resources
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.config import NodeConfig
@@ -159,14 +159,14 @@ class Counterfactuals:
 
         return self._explain(self._scene(version, (node, far)), check)
 
-    def of_address(self, refusal: Refusal) -> Reason | None:
+    def of_address(self, failed_request: FailedRequest) -> Reason | None:
         """Explain why the CNI plugin has given a pod no address."""
         node = self._config.kubernetes_name
         resources = self._selected(_OF_ADDRESSES, [node])
 
         def works(edits: Sequence[Edit]) -> bool:
             edited = applied(resources, edits)
-            return edited is not None and _can_assign(edited, node, refusal)
+            return edited is not None and _can_assign(edited, node, failed_request)
 
         repair = smallest_repair(self._edits(resources, _OF_ADDRESSES, [node]), works)
         return self._reason(repair, resources, Loss("no-pod-network", "", ""))
@@ -232,7 +232,7 @@ class Counterfactuals:
         return edits_of(resources, {key: each for key, each in expected.items() if key[0] in kinds})
 
 
-def _can_assign(resources: Resources, node: str, refusal: Refusal) -> bool:
+def _can_assign(resources: Resources, node: str, failed_request: FailedRequest) -> bool:
     """Return whether IPAM has a pool with unreserved addresses for a pod."""
     stored = {key: KVPair("", each) for key, each in resources.items()}
     pools = read_pools(each for key, each in stored.items() if key[0] == "IPPool")
@@ -241,14 +241,14 @@ def _can_assign(resources: Resources, node: str, refusal: Refusal) -> bool:
     if not is_ready or ("Node", node) not in resources:
         return False
     try:
-        for version, named in refusal.pools.items():
+        for version, named in failed_request.pools.items():
             chosen = choose_pools(
                 pools,
                 version=version,
                 requested=resolve_pools(named, pools, version),
                 host=node,
                 node_labels=labels_of(resources["Node", node]),
-                namespace_labels=refusal.namespace_labels,
+                namespace_labels=failed_request.namespace_labels,
             )
             if all(reserved.covers(each.cidr) for each in allowed_for(chosen, "Workload")):
                 return False

@@ -341,8 +341,8 @@ class Replica:
         effect = f"{name} has no route to {format_ip(ip)}."
         return Loss("route-missing", "routes are missing", effect)
 
-    def _loop(self, circle: tuple[str, ...], ip: int) -> Loss:
-        speakers = [(name, self._speakers[name]) for name in circle if name in self._speakers]
+    def _loop(self, cycle: tuple[str, ...], ip: int) -> Loss:
+        speakers = [(name, self._speakers[name]) for name in cycle if name in self._speakers]
         learned = [(name, reasons.preference(each, ip, self._name_of)) for name, each in speakers]
         effect = "; ".join(f"{name} {text or 'uses its default route'}" for name, text in learned)
         return Loss("routing-loop", "BGP's routes form a loop", f"{effect}.")

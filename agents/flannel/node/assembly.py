@@ -194,7 +194,7 @@ class FlannelNode(NodeNetwork):
         backend, _ = self._read_backend(options, data)
         self._read_networks(data)
         kind = self._backend_type if backend is None else backend.type
-        return self._unworkable(self._choose(options, kind), is_direct=kind == "host-gw")
+        return self._invalid_settings(self._choose(options, kind), is_direct=kind == "host-gw")
 
     def pod_server(
         self, ctx: ContainerContext, unit: Callable[[str], Unit]
@@ -210,7 +210,9 @@ class FlannelNode(NodeNetwork):
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """Settings that cannot work, or a lease that another client has rewritten."""
-        found = self._unworkable(self._choice, is_direct="host-gw" in self._annotations.values())
+        found = self._invalid_settings(
+            self._choice, is_direct="host-gw" in self._annotations.values()
+        )
         if not found and self._knowledge and (stored := self._knowledge()[0].rewritten):
             from podwire.agents.flannel.node.lease_reasons import rewritten
 
@@ -232,7 +234,9 @@ class FlannelNode(NodeNetwork):
             if not self._ip_masq and (reason := unmasqueraded(question, pods, machine)):
                 yield reason
 
-    def _unworkable(self, choice: Choice | None, *, is_direct: bool) -> Sequence[Misconfiguration]:
+    def _invalid_settings(
+        self, choice: Choice | None, *, is_direct: bool
+    ) -> Sequence[Misconfiguration]:
         """A wrong interface, or the backend host-gw if there are nodes in other subnets."""
         config = self._machine.config
         if choice is not None:

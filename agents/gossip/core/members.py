@@ -137,7 +137,7 @@ class MemberTable:
             if claim is not None:
                 self._reject(member.record, claim)
 
-    def obituary(self, name: str, ip: int) -> tuple[Dead, ...]:
+    def death_notice(self, name: str, ip: int) -> tuple[Dead, ...]:
         """The message for a sender that is considered gone, so that it can refute that.
 
         memberlist does not write to members that left.  If reported by mistake, by an agent that
@@ -325,7 +325,7 @@ class MemberTable:
         self._change(member, record, now, message.accuser)
         self._spread(message)
 
-    def give_up(self, name: str) -> None:
+    def mark_left(self, name: str) -> None:
         """Show a member that failed as one that left: it is not expected back."""
         member = self._members.get(name)
         if member is not None and member.record.state is MemberState.DEAD:

@@ -258,12 +258,12 @@ class Membership:
         """Exchange all that is known with the member at an address."""
         return self._sync(ip, port, self._own_time(now), join=True)
 
-    def give_up(self, name: str, *, now: float) -> None:
+    def mark_left(self, name: str, *, now: float) -> None:
         """Mark a member as left, whatever it reports: it is not expected back."""
         record = self._table.get(name)
         if record is not None:
             self._table.dead(Dead(record.incarnation, name, name), self._own_time(now))
-            self._table.give_up(name)
+            self._table.mark_left(name)
 
     def leave(self, *, now: float) -> None:
         """Announce leaving; ``has_left`` once enough members were notified."""
@@ -273,9 +273,9 @@ class Membership:
         """Leave and notify ``members`` directly, which gossip it; this member may then exit."""
         self.leave(now=now)
         for member in members:
-            self.send(member.ip, member.port, *self._farewell())
+            self.send(member.ip, member.port, *self._leave_messages())
 
-    def _farewell(self) -> tuple[Message, ...]:
+    def _leave_messages(self) -> tuple[Message, ...]:
         own = self.own
         return (Dead(own.incarnation, own.name, own.name),)
 
@@ -348,9 +348,9 @@ class Membership:
                 if is_idle:
                     self._put_off_gossip(now)
                 if self._router is not None:
-                    self._router.accusations.contest_if_failed(message, ip)
-            case Suspect() | Dead() if self._router and self._router.accusations.is_hearsay(
-                message, ip
+                    self._router.accusations.notify_if_failed(message, ip)
+            case Suspect() | Dead() if (
+                self._router and self._router.accusations.is_from_isolated_node(message, ip)
             ):
                 pass
             case Suspect():
@@ -377,13 +377,13 @@ class Membership:
 
     def _answer(self, ping: Ping, ip: int, port: int, now: float) -> None:
         self._table.heard(ping.source_node, ip)
-        obituary = self._table.obituary(ping.source_node, ip) if self._settings.extensions else ()
+        notice = self._table.death_notice(ping.source_node, ip) if self._settings.extensions else ()
         if ping.is_link_test:
             via = ip if ping.via == self.own.ip else ping.via
-            messages = [emit_message(Ack(ping.seq)), *map(emit_message, obituary)]
+            messages = [emit_message(Ack(ping.seq)), *map(emit_message, notice)]
             self._outbox.send_exactly(ip, port, messages, via=via, family=ping.family)
         else:
-            self.send(ip, port, Ack(ping.seq, self._ack_payload()), *obituary)
+            self.send(ip, port, Ack(ping.seq, self._ack_payload()), *notice)
         if self._router is not None:
             self._router.pinged(ping, ip, now)
 

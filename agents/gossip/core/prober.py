@@ -53,7 +53,7 @@ class _Probe:
     since: float
     until: float
     # In regular order, or on request.
-    in_turn: bool
+    is_periodic: bool
     # None once others were asked.
     relay_at: float | None
     helpers: list[MemberRecord] = field(default_factory=list)
@@ -101,10 +101,10 @@ class Prober:
         if member is None or name == self._table.own_name or member.state in GONE:
             return
         probes = self._probes.values()
-        if at_most is not None and sum(not probe.in_turn for probe in probes) >= at_most:
+        if at_most is not None and sum(not probe.is_periodic for probe in probes) >= at_most:
             return
         if all(probe.member.name != name for probe in probes):
-            self._start(member, now, in_turn=False)
+            self._start(member, now, is_periodic=False)
 
     def is_pending(self, seq: int) -> bool:
         """True if a probe still waits for its ack."""
@@ -179,25 +179,25 @@ class Prober:
         """Send the next probe if it is about due; call it when something else has happened."""
         for name in self._table.claims:
             self.probe(name, now)
-        is_probing = any(probe.in_turn for probe in self._probes.values())
+        is_probing = any(probe.is_periodic for probe in self._probes.values())
         if self._next_at - self._slack_s <= now and not is_probing:
             self._next_at = now + self._settings.probe_interval_s
             member = self._selection.next_to_probe(now)
             if member is not None:
-                self._start(member, now, in_turn=True)
+                self._start(member, now, is_periodic=True)
 
-    def _start(self, member: MemberRecord, now: float, *, in_turn: bool) -> None:
+    def _start(self, member: MemberRecord, now: float, *, is_periodic: bool) -> None:
         settings, seq = self._settings, self._next_seq()
         # Lifeguard: an unhealthy member waits longer.  memberlist extends only the interval.
         patience = self._health.score + 1
         until = now + settings.probe_interval_s * patience
         timeout_s = settings.probe_timeout_s
-        if not in_turn:
+        if not is_periodic:
             timeout_s = min(timeout_s, QUICK_TIMEOUT_S)
         if settings.extensions:
             timeout_s *= patience
-        self._probes[seq] = _Probe(member, now, until, in_turn, now + timeout_s)
-        if in_turn:
+        self._probes[seq] = _Probe(member, now, until, is_periodic, now + timeout_s)
+        if is_periodic:
             self._next_at = until
         messages: list[Message] = [self._ping(member.name, seq)]
         if member.state is MemberState.SUSPECT and settings.buddy_system:
@@ -223,7 +223,7 @@ class Prober:
             # Once more, as one of the packets may have been lost.
             self._sending.send(member.ip, member.port, ping)
         self._sending.ping_by_stream(member, ping)
-        if probe.in_turn and not self._table.is_awaited(member.name, now):
+        if probe.is_periodic and not self._table.is_awaited(member.name, now):
             links.probe_missed(member, now)
 
     def _rate_own_health(self, probe: _Probe, now: float) -> None:
@@ -232,20 +232,20 @@ class Prober:
             self._health.improve()
         elif probe.relay_at is not None:
             # The target or this member is starved of CPU time: wait longer next time.
-            if probe.in_turn and now - probe.since > (probe.relay_at - probe.since) / 2:
+            if probe.is_periodic and now - probe.since > (probe.relay_at - probe.since) / 2:
                 self._health.worsen(1)
             else:
                 self._health.improve()
 
     def _succeed(self, seq: int, now: float) -> None:
         probe = self._probes.pop(seq)
-        if probe.in_turn:
+        if probe.is_periodic:
             self._next_at = max(now, probe.since + self._settings.probe_interval_s)
 
     def _fail(self, seq: int, now: float) -> None:
         probe = self._probes.pop(seq)
         member, links = probe.member, self._selection.links
-        if probe.in_turn:
+        if probe.is_periodic:
             # A broken link explains a missing nack.
             asked = probe.helpers or [member]
             self._health.worsen(max(0, sum(map(links.is_healthy, asked)) - probe.nacks))

@@ -125,7 +125,7 @@ class PodRoutes:
             self._nodes[name] = node
         for subnet in before:
             if subnet not in after:
-                self._disown(subnet, name)
+                self._remove_owner(subnet, name)
         for subnet in after:
             if subnet not in before:
                 owners = self._owners.setdefault(subnet, [])
@@ -142,7 +142,7 @@ class PodRoutes:
                 if relay == name:
                     self._reroute(other)
 
-    def _disown(self, subnet: Prefix, name: str) -> None:
+    def _remove_owner(self, subnet: Prefix, name: str) -> None:
         owners = self._owners[subnet]
         owners.remove(name)
         if len(owners) < 2:

@@ -247,7 +247,7 @@ class GossipNode(NodeNetwork):
         for node in gone:
             if self._entries.pop(node.name, None) is not None:
                 self._names[node.ip].remove(node.name)
-                self._member.give_up(node.name, now=self._now())
+                self._member.mark_left(node.name, now=self._now())
                 self._daemon.update()
                 self._directory.remove(parse_ip(node.ip))
 

@@ -38,7 +38,11 @@ from podwire.agents.weave.node.dataplane import BRIDGE, Dataplane
 from podwire.agents.weave.node.heartbeats import watch_heartbeats
 from podwire.agents.weave.node.http_api import PORT as API_PORT
 from podwire.agents.weave.node.http_api import make_app
-from podwire.agents.weave.node.join_order import TURN_S, pass_turn, wait_for_turn
+from podwire.agents.weave.node.join_order import (
+    JOIN_WAIT_S,
+    send_ring_to_successor,
+    wait_for_predecessors,
+)
 from podwire.agents.weave.node.mesh_startup import (
     INBOUND_S,
     STALLED_S,
@@ -296,7 +300,7 @@ class WeaveNode(NodeNetwork):
             await self._pods.reclaim()
             address = await self._own_address()
             if self._network.joining == IN_ORDER and not joins_alone:
-                group.create_task(self._pass_turn(), name="weave.turn")
+                group.create_task(self._send_ring_to_successor(), name="weave.turn")
             group.create_task(self._follow_ring(), name="weave.ranges")
             self.expose(address, skip_nat=False)
             env.ready(f"bridge {BRIDGE} is up with address {address}")
@@ -445,22 +449,24 @@ class WeaveNode(NodeNetwork):
             is_alone = ring.peers() <= {self._name}
         elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
             before = {*map(peer_name, self._nodes[: self._nodes.index(self._own)])}
-            if not await wait_for_turn(before, self._mesh, self._allocator, self._changed):
+            if not await wait_for_predecessors(before, self._mesh, self._allocator, self._changed):
                 self._env.log.warning("a node listed before this one has no addresses yet")
             return
         elif config.joins_later and config.name in config.founders:
             # Their machine may have lost its disk, and must not create a second ring.
-            is_alone, timeout_s = len(config.founders) == len(self._nodes) == 1, TURN_S
+            is_alone, timeout_s = len(config.founders) == len(self._nodes) == 1, JOIN_WAIT_S
         else:
             # One proposal for the first ring is enough.
             is_alone = self._own is self._nodes[0]
         if not is_alone:
             await wait_for_event(heard, timeout_s)
 
-    async def _pass_turn(self) -> None:
+    async def _send_ring_to_successor(self) -> None:
         if following := self._nodes[self._nodes.index(self._own) + 1 :]:
             successor = peer_name(following[0])
-            await pass_turn(successor, self._allocator, self._daemon.update, self._changed)
+            await send_ring_to_successor(
+                successor, self._allocator, self._daemon.update, self._changed
+            )
 
     # -- what the API asks for ---------------------------------------------------------------------
 
@@ -493,10 +499,10 @@ class WeaveNode(NodeNetwork):
 
     def imagined_switch(self) -> UserspaceSwitch:
         """A copy of the router's data plane."""
-        from podwire.agents.weave.node.sandbox_router import ImaginedRouter
+        from podwire.agents.weave.node.sandbox_router import SandboxRouter
 
         ip, ring = self._machine.config.ip, self._allocator.ring
-        return ImaginedRouter(self._mesh, ring, PORT_DEVICE, ip, runs=self._daemon.gate.is_open)
+        return SandboxRouter(self._mesh, ring, PORT_DEVICE, ip, runs=self._daemon.gate.is_open)
 
     def pod_subnets(self) -> Sequence[str]:
         """The node's ranges of addresses."""

@@ -16,16 +16,16 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.mesh import Mesh
 
 # How long a node waits for those before it in the cluster file.
-TURN_S: Final = 30.0
+JOIN_WAIT_S: Final = 30.0
 
 
-async def wait_for_turn(
+async def wait_for_predecessors(
     before: Set[int], mesh: Mesh, allocator: Allocator, changed: asyncio.Event
 ) -> bool:
     """Wait until the peers in ``before`` have addresses and are reachable; False on a timeout."""
     routes = mesh.routes
     try:
-        async with asyncio.timeout(TURN_S) as limit:
+        async with asyncio.timeout(JOIN_WAIT_S) as limit:
             owners = 0
             # A donor that has not yet heard of its range would deny the request.
             # The ring can arrive before the topology.  A request that cannot be sent to the
@@ -33,7 +33,7 @@ async def wait_for_turn(
             while not before <= allocator.ring.users() & {*routes.gossip_unicast}:
                 if (count := len(allocator.ring.peers())) > owners:
                     owners = count
-                    limit.reschedule(asyncio.get_running_loop().time() + TURN_S)
+                    limit.reschedule(asyncio.get_running_loop().time() + JOIN_WAIT_S)
                 changed.clear()
                 await changed.wait()
     except TimeoutError:
@@ -41,7 +41,7 @@ async def wait_for_turn(
     return True
 
 
-async def pass_turn(
+async def send_ring_to_successor(
     successor: int, allocator: Allocator, flush: Callable[[], None], changed: asyncio.Event
 ) -> None:
     """Send the ring to the next node until it has addresses.
@@ -49,7 +49,7 @@ async def pass_turn(
     A broadcast misses peers while the topology changes, and is repeated only after 30 s.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(TURN_S):
+        async with asyncio.timeout(JOIN_WAIT_S):
             while successor not in allocator.ring.peers():
                 allocator.send_ring(successor)
                 flush()

@@ -1,4 +1,4 @@
-"""The router's data path for the imagined frames of ``podwire diagnose``."""
+"""A copy of the router's data path, for the frames that ``podwire diagnose`` simulates."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 MAX_FLOODED_PEERS: Final = 8
 
 
-class ImaginedRouter:
+class SandboxRouter:
     """A ``UserspaceSwitch``; unless the router ``runs``, it loses all frames."""
 
     def __init__(self, mesh: Mesh, ring: Ring, device: str, ip: int, *, runs: bool) -> None:
         self.device, self.ip, self.port = device, ip, mesh.settings.port
-        self._plane = mesh.data_plane.imagined(mesh.routes)
+        self._plane = mesh.data_plane.sandbox_copy(mesh.routes)
         self._ring = ring if len(mesh.routes.unicast) > MAX_FLOODED_PEERS else None
         self._runs = runs
 

@@ -47,7 +47,7 @@ class OtherNodes:
         return bool(self._old_nodes or self._old_blocks)
 
     @property
-    def are_entangled(self) -> bool:
+    def share_tunnel_address(self) -> bool:
         """Whether a changed one has had a tunnel address in common: no ``difference`` then."""
         return self._shared
 

@@ -57,7 +57,7 @@ class Accusations:
         suspicion = self._table.suspicion(death.node)
         return suspicion is None or now - suspicion.since < self._refutation_s
 
-    def is_hearsay(self, accusation: Suspect | Dead, sender: int) -> bool:
+    def is_from_isolated_node(self, accusation: Suspect | Dead, sender: int) -> bool:
         """True if a node that has no path from here accuses a third one.
 
         It can send but not receive, so it suspects everyone, and never learns of a refutation.
@@ -67,7 +67,7 @@ class Accusations:
         is_about_third = accusation.node not in (self._table.own_name, accusation.accuser)
         return has_no_path and is_about_third and sender in self._links.down
 
-    def contest_if_failed(self, alive: Alive, sender: int) -> None:
+    def notify_if_failed(self, alive: Alive, sender: int) -> None:
         """Tell the sender of a record that its node has failed here, so that it can refute that."""
         failed = self._graph.failed.get(alive.ip)
         if failed is not None and failed.name == alive.node:

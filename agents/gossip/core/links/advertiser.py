@@ -31,14 +31,14 @@ class Advertiser:
         self._changed_at = -math.inf
 
     @property
-    def has_news(self) -> bool:
-        """True if the tests have results that ``collect_news`` has not seen yet."""
-        return self._links.has_news or self._tunnels.has_news
+    def has_changes(self) -> bool:
+        """True if the tests have results that ``collect_changes`` has not seen yet."""
+        return self._links.has_changes or self._tunnels.has_changes
 
-    def collect_news(self, now: float) -> None:
+    def collect_changes(self, now: float) -> None:
         """Schedule an update if the tests have new results."""
-        if self.has_news:
-            self._links.has_news = self._tunnels.has_news = False
+        if self.has_changes:
+            self._links.has_changes = self._tunnels.has_changes = False
             pause_s = PAUSE_S + PAUSE_EACH_NODE_S * len(self._graph.nodes)
             self.update_at = min(self.update_at, max(now + COLLECT_S, self._changed_at + pause_s))
 

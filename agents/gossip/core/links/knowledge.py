@@ -29,7 +29,7 @@ class RoutingKnowledge(LinkKnowledge):
         self._settings = settings
         self._graph = graph
         self._links = links
-        # Until when each neighbor gets extra probes, in the order of their turns.
+        # Until when each neighbor gets extra probes, in round-robin order.
         self._busy: dict[int, float] = {}
         self._unbalanced: dict[int, float] = {}
 
@@ -73,15 +73,17 @@ class RoutingKnowledge(LinkKnowledge):
         return not are_nodes or self._graph.are_linked(helper.ip, target.ip)
 
     def next_busy_neighbor(self, now: float) -> MemberRecord | None:
-        return self._next_in_turn(self._unbalanced, now) or self._next_in_turn(self._busy, now)
+        return self._next_round_robin(self._unbalanced, now) or self._next_round_robin(
+            self._busy, now
+        )
 
-    def _next_in_turn(self, turns: dict[int, float], now: float) -> MemberRecord | None:
+    def _next_round_robin(self, queue: dict[int, float], now: float) -> MemberRecord | None:
         """Return the first neighbor that has not expired, and move it to the end."""
-        while turns:
-            address = next(iter(turns))
-            expires_at = turns.pop(address)
+        while queue:
+            address = next(iter(queue))
+            expires_at = queue.pop(address)
             if self._is_neighbor(address) and now < expires_at:
-                turns[address] = expires_at
+                queue[address] = expires_at
                 return self._graph.nodes[address]
         return None
 

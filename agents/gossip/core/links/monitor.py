@@ -59,7 +59,7 @@ class LinkListener(Protocol):
 
 
 class LinkMonitor:
-    """The direct links of one node.  ``has_news`` is set when its problems may have changed."""
+    """The direct links of one node.  ``has_changes`` is set when its problems may have changed."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class LinkMonitor:
         rng: random.Random,
         retest_interval_s: float,
     ) -> None:
-        self.has_news = False
+        self.has_changes = False
         self.down: set[int] = set()
         self.lossy: set[int] = set()
         self.very_slow: set[int] = set()
@@ -217,7 +217,7 @@ class LinkMonitor:
             self.down.discard(address)
         self._confirmed.add(address)
         if address in self.down:
-            self.has_news = True
+            self.has_changes = True
             self._sweep_after_failure(link, now)
 
     def expect_down(self, address: int, now: float) -> None:
@@ -232,7 +232,7 @@ class LinkMonitor:
         """
         self.check(address, now)
         self._missed_by_others.add(address)
-        self.has_news = self.has_news or address in self.down
+        self.has_changes = self.has_changes or address in self.down
 
     def has_failed(self, address: int, now: float) -> None:
         """Keep retesting a failed node, so that the end of a partition is noticed."""
@@ -259,7 +259,7 @@ class LinkMonitor:
             self.down.discard(address)
             self.lossy.discard(address)
             self._update_policy()
-            self.has_news = True
+            self.has_changes = True
 
     def _link(self, address: int) -> Link:
         link = self._links.get(address)
@@ -287,10 +287,10 @@ class LinkMonitor:
             self._sweep_answered(address)
         if self._survey.is_waiting_for(address):
             self._survey.link_changed(link, now)
-            self.has_news = self.has_news or not self._survey.is_running
+            self.has_changes = self.has_changes or not self._survey.is_running
         if is_answered:
             self._record_latency(link, now)
-            self.has_news = self.has_news or self._may_be_first_clean(link)
+            self.has_changes = self.has_changes or self._may_be_first_clean(link)
             if link.state is not LinkState.DOWN:
                 self._confirmed.discard(address)
                 self._missed_by_others.discard(address)
@@ -320,7 +320,7 @@ class LinkMonitor:
         was_down = address in self.down
         self.down.discard(address)
         self.lossy.discard(address)
-        self.has_news = True
+        self.has_changes = True
         if link.state is LinkState.DOWN:
             self.down.add(address)
             self._sweep_after_failure(link, now)
@@ -346,10 +346,10 @@ class LinkMonitor:
         if link.round_trip.seconds > limit_s and address not in self.very_slow:
             self.very_slow.add(address)
             self._retest_regularly(address, now)
-            self.has_news = True
+            self.has_changes = True
         elif link.round_trip.seconds < limit_s / 2 and address in self.very_slow:
             self.very_slow.remove(address)
-            self.has_news = True
+            self.has_changes = True
 
     def _retest_regularly(self, address: int, now: float) -> None:
         if address not in self._retests:
@@ -376,7 +376,7 @@ class LinkMonitor:
     def _sweep_answered(self, address: int) -> None:
         if address in self._sweep_open:
             self._sweep_open.remove(address)
-            self.has_news = self.has_news or not self.is_sweeping
+            self.has_changes = self.has_changes or not self.is_sweeping
 
     def _retest_all(self, now: float) -> None:
         """Retest the other links that are down, because links also rarely recover alone."""
@@ -409,15 +409,15 @@ class LinkMonitor:
                 if link.state is LinkState.UP and not self.is_slow(address):
                     self._sweep_open.add(address)
         self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
-        self.has_news = self.has_news or not self.is_sweeping
+        self.has_changes = self.has_changes or not self.is_sweeping
 
     def _is_retested_by_peer(self, address: int) -> bool:
         """True for half of the links that both ends report as down; one end's pings suffice."""
         graph = self._graph
-        is_peers_turn = (address < graph.own) == bool((address + graph.own) % 2)
+        peer_is_responsible = (address < graph.own) == bool((address + graph.own) % 2)
         if address not in self.down or address not in graph.nodes or address in graph.cut_off:
             return False
-        return is_peers_turn and graph.own in graph.report(address).down
+        return peer_is_responsible and graph.own in graph.report(address).down
 
     def _retest(self, now: float) -> None:
         for _ in range(min(RETEST_BATCH, len(self._retests))):

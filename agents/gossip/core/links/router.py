@@ -337,7 +337,7 @@ class Router:
         """Return when ``handle_timer`` has something to do."""
         if self._graph.own not in self._graph.nodes:
             return math.inf
-        if self._advertiser.has_news:
+        if self._advertiser.has_changes:
             return -math.inf
         return min(
             self._pinger.get_timer(),
@@ -383,7 +383,7 @@ class Router:
         if self._flooding.send_at <= now:
             for address, messages in self._flooding.take():
                 self._outbox.send_exactly(address, self._graph.nodes[address].port, messages)
-        self._advertiser.collect_news(now)
+        self._advertiser.collect_changes(now)
 
     def _ping_watched_nodes(self, now: float) -> None:
         """Ping these nodes as often as the prober probes the next node by name."""

@@ -34,7 +34,7 @@ RELAY_TOLERANCE: Final = 4.0
 
 
 class TunnelMonitor:
-    """``has_news`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed.
+    """``has_changes`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed.
 
     ``notify_relay`` asks the relay of a route to test its tunnel to the route's target.
     """
@@ -49,7 +49,7 @@ class TunnelMonitor:
         notify_relay: Callable[[Route], None],
         interval_s: float,
     ) -> None:
-        self.has_news = False
+        self.has_changes = False
         self._graph = graph
         self._pinger = pinger
         self._policy = policy
@@ -148,7 +148,7 @@ class TunnelMonitor:
         self._overdue.discard(route)
         if route in self._failed:
             self._failed.remove(route)
-            self.has_news = True
+            self.has_changes = True
 
     def _observe(self, test: Link, now: float) -> None:
         route = test.route
@@ -166,7 +166,7 @@ class TunnelMonitor:
                 self._end(route)
                 return
             self._failed.add(route)
-            self.has_news = True
+            self.has_changes = True
             self._retest_at = min(self._retest_at, now + self._interval_s)
 
     def _check_second_link(self, route: Route) -> None:

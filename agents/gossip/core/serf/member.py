@@ -58,7 +58,7 @@ class SerfMember(Membership):
         self._recent_events: dict[UserEvent, None] = {}
         # Live members that have announced that they are leaving.
         self._leaving: set[str] = set()
-        self._goodbye = b""
+        self._leave_intent = b""
         self._has_joined = False
         self._broadcasts = 0
         super().__init__(*args, rng=rng, **options)
@@ -145,12 +145,12 @@ class SerfMember(Membership):
 
     def leave(self, *, now: float) -> None:
         """Announce leaving; ``has_left`` once enough members were notified."""
-        self._goodbye = emit_serf(Leave(self._clock.next(), self.own.name))
-        self.broadcast(self._goodbye)
+        self._leave_intent = emit_serf(Leave(self._clock.next(), self.own.name))
+        self.broadcast(self._leave_intent)
         super().leave(now=now)
 
-    def _farewell(self) -> tuple[Message, ...]:
-        return (User(self._goodbye), *super()._farewell())
+    def _leave_messages(self) -> tuple[Message, ...]:
+        return (User(self._leave_intent), *super()._leave_messages())
 
     # -- messages ----------------------------------------------------------------------------------
 
@@ -209,7 +209,7 @@ class SerfMember(Membership):
                 self._announce()
             return
         self._leaving.add(node)
-        self._table.give_up(node)
+        self._table.mark_left(node)
         if leave.prune:
             self._table.forget(node)
         self.broadcast(payload)

@@ -147,7 +147,7 @@ class RpcSession:
         self._packer = msgpack.Packer()
         self._request: dict[str, Any] | None = None
         self._out = bytearray()
-        self._has_shaken_hands = False
+        self._handshake_done = False
         self._streams: dict[int, tuple[str, ...]] = {}
         self._runtime = {**(runtime or {})}
         # What happened before, for a monitor: levels and lines of the log.
@@ -227,13 +227,13 @@ class RpcSession:
     ) -> tuple[Mapping[str, Any], ...] | None:
         """Return the maps that follow an answer; None if it is sent later or already was."""
         if command == "handshake":
-            if self._has_shaken_hands:
+            if self._handshake_done:
                 raise RpcError("Handshake already performed")
             if args.get("Version") != VERSION:
                 raise RpcError("Unsupported IPC version")
-            self._has_shaken_hands = True
+            self._handshake_done = True
             return ()
-        if not self._has_shaken_hands:
+        if not self._handshake_done:
             raise RpcError("Handshake required")
         member = self._member
         match command:

@@ -503,8 +503,8 @@ class Allocator(Holdings):
             self.cancel(request)
         owners = [entry.peer for entry in self.ring.entries]
         others = [peer for peer in (*owners, *self.nicknames) if peer != self._node.name]
-        heirs = [peer for peer in others if self._mesh.peers.get(peer)] or others
-        if heirs and self.ring.transfer(self._node.name, heirs[0]):
+        recipients = [peer for peer in others if self._mesh.peers.get(peer)] or others
+        if recipients and self.ring.transfer(self._node.name, recipients[0]):
             self._ring_changed()
             self.lose_all()
             self.announce()

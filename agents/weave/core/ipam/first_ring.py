@@ -49,7 +49,7 @@ class FirstRing:
         self.is_wanted = False
         self._owner = owner
         self._soon = soon
-        self._is_untold = self._is_undecided = self._has_progress = False
+        self._is_broadcast_pending = self._is_undecided = self._has_progress = False
         # How often the proposer has postponed its decision.
         self._waits = 0
 
@@ -112,12 +112,12 @@ class FirstRing:
         return self._owner.send_claims(vote.proposer.name, {vote.node: vote.own})
 
     def _broadcast(self) -> None:
-        if not self._is_untold:
-            self._is_untold = True
+        if not self._is_broadcast_pending:
+            self._is_broadcast_pending = True
             self._soon(self._broadcast_now)
 
     def _broadcast_now(self) -> None:
-        self._is_untold = False
+        self._is_broadcast_pending = False
         if not self._owner.has_ring:
             self._owner.announce()
 

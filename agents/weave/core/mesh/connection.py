@@ -52,7 +52,7 @@ class Owner(Protocol):
 class Connection:
     """``address`` is the other end's; ``peer`` is None until it has introduced itself.
 
-    ``accepts_anybody`` is False for an address that only other peers have named.  ``uid`` is the
+    ``accepts_any_peer`` is False for an address that only other peers have named.  ``uid`` is the
     same at both ends once they have introduced themselves.
     """
 
@@ -63,14 +63,14 @@ class Connection:
         address: str,
         *,
         is_outbound: bool,
-        accepts_anybody: bool,
+        accepts_any_peer: bool,
         password: bytes | None,
         private_key: bytes,
     ) -> None:
         self._owner = owner
         self.address = address
         self.is_outbound = is_outbound
-        self.accepts_anybody = accepts_anybody
+        self.accepts_any_peer = accepts_any_peer
         self.uid = own.connection_id
         self.trusts_peer = own.trusts_us
         self.wire = Wire(

@@ -33,11 +33,13 @@ class DataPlane:
         self._with_output: dict[SleeveLink, None] = {}
         self.switch = Switch(own, routes)
 
-    def imagined(self, routes: Routes) -> DataPlane:
-        """Return a copy for imagined frames, which leaves this one unchanged."""
+    def sandbox_copy(self, routes: Routes) -> DataPlane:
+        """Return a copy for the sandbox of a diagnosis, which leaves this one unchanged."""
         other = DataPlane(int.from_bytes(self._own, "big"), routes, self._clock)
         other.switch.macs = dict(self.switch.macs)
-        other._links = {name: each.imagined(other.has_output) for name, each in self._links.items()}
+        other._links = {
+            name: each.sandbox_copy(other.has_output) for name, each in self._links.items()
+        }
         return other
 
     def add(self, peer: int, link: SleeveLink) -> None:

@@ -57,7 +57,7 @@ CHOOSE_S: Final = 0.1
 CHOOSE_CONNECTIONS: Final = 10
 # Connections whose other end has not identified itself.  Upstream has no limit but its rate of 20 a
 # second, at which this many arrive until the first ones are closed.
-MAX_STRANGERS: Final = 256
+MAX_UNIDENTIFIED: Final = 256
 # Peers share the host's CPUs, so each one delays the replies of the others by up to this much.
 # Upstream's 10 ms would repeat most MTU probes, and TCP's 200 ms most messages.
 PATIENCE_S: Final = 0.03
@@ -114,7 +114,7 @@ class Mesh:
         self.targets = Targets(settings.port, rng)
         self.connections: dict[int, Connection] = {}
         self.terminations = 0
-        self._strangers: dict[Connection, None] = {}
+        self._unidentified: dict[Connection, None] = {}
         # Connections that this peer opens, by address, until the other end has introduced itself.
         self._attempts: dict[str, Connection] = {}
         self._ready: dict[Connection, None] = {}
@@ -143,10 +143,10 @@ class Mesh:
     def accept(self, address: str, *, now: float) -> Connection:
         """Accept an inbound connection from this address."""
         self.now = now
-        connection = self._new_connection(address, is_outbound=False, accepts_anybody=True)
-        if len(self._strangers) > MAX_STRANGERS:
+        connection = self._new_connection(address, is_outbound=False, accepts_any_peer=True)
+        if len(self._unidentified) > MAX_UNIDENTIFIED:
             connection.close(
-                MeshError(f"more than {MAX_STRANGERS} connections from unidentified peers")
+                MeshError(f"more than {MAX_UNIDENTIFIED} connections from unidentified peers")
             )
         else:
             connection.opened(now=now)
@@ -197,7 +197,7 @@ class Mesh:
     # -- connections -------------------------------------------------------------------------------
 
     def _new_connection(
-        self, address: str, *, is_outbound: bool, accepts_anybody: bool
+        self, address: str, *, is_outbound: bool, accepts_any_peer: bool
     ) -> Connection:
         own = Introduction(
             self.topology.own,
@@ -211,12 +211,12 @@ class Mesh:
             own,
             address,
             is_outbound=is_outbound,
-            accepts_anybody=accepts_anybody,
+            accepts_any_peer=accepts_any_peer,
             password=password,
             private_key=b"" if password is None else self._new_key(),
         )
         if not is_outbound:
-            self._strangers[connection] = None
+            self._unidentified[connection] = None
         return connection
 
     def _is_trusted(self, address: str) -> bool:
@@ -236,23 +236,25 @@ class Mesh:
                 raise FinalError("cannot connect to ourself")
             raise FinalError(f'local "{us}" and remote "{them}" peer names collision')
         known = self.topology.get(peer.name)
-        if known is None and not connection.accepts_anybody:
+        if known is None and not connection.accepts_any_peer:
             name = format_name(peer.name)
             raise MeshError(f"Found unknown remote name: {name} at {connection.address}")
         if introduction.overlays is not None and OVERLAY not in introduction.overlays:
             raise MeshError("no overlays in common with peer")
-        rival = self.connections.get(peer.name)
-        if rival is not None:
+        duplicate = self.connections.get(peer.name)
+        if duplicate is not None:
             text = f"Multiple connections to {them} added to {us}"
-            if rival.peer is not None and rival.peer.uid != peer.uid:
-                text += f"; another process has this name at {self.shown_address(rival.address)}"
+            if duplicate.peer is not None and duplicate.peer.uid != peer.uid:
+                text += (
+                    f"; another process has this name at {self.shown_address(duplicate.address)}"
+                )
                 # If the peer has only started again, its machine resets the connection of its old
                 # process as soon as something arrives there.
-                rival.send(Tag.HEARTBEAT)
+                duplicate.send(Tag.HEARTBEAT)
             # Both ends keep the one with the lower uid.
-            if connection.uid <= rival.uid:
-                rival.close(MeshError(text))
-            if connection.uid >= rival.uid:
+            if connection.uid <= duplicate.uid:
+                duplicate.close(MeshError(text))
+            if connection.uid >= duplicate.uid:
                 raise MeshError(text)
         limit = self.settings.connection_limit
         if limit and len(self.connections) >= limit:
@@ -260,7 +262,7 @@ class Mesh:
         self.topology.introduce(peer)
         connection.peer = peer
         self.connections[peer.name] = connection
-        self._strangers.pop(connection, None)
+        self._unidentified.pop(connection, None)
         if connection.is_outbound:
             del self._attempts[connection.address]
             self.targets.connected(connection.address)
@@ -290,7 +292,7 @@ class Mesh:
 
     def ended(self, connection: Connection, error: MeshError) -> None:
         """See ``connection.Owner``."""
-        self._strangers.pop(connection, None)
+        self._unidentified.pop(connection, None)
         is_final = isinstance(error, FinalError)
         self.terminations += not is_final
         if connection.is_outbound:
@@ -326,12 +328,12 @@ class Mesh:
         # Who is about to introduce itself counts, too: else there would be two connections with it.
         links = [
             Link(each.address, each.is_outbound)
-            for each in (*self.connections.values(), *self._strangers)
+            for each in (*self.connections.values(), *self._unidentified)
         ]
         discovered = self._discovered() if self.settings.discovery else set()
         for address in self.targets.choose(links, discovered, self.now, self.opens_first):
             connection = self._new_connection(
-                address, is_outbound=True, accepts_anybody=self.targets.is_configured(address)
+                address, is_outbound=True, accepts_any_peer=self.targets.is_configured(address)
             )
             limit = self.settings.connection_limit
             if limit and len(self.connections) >= limit:

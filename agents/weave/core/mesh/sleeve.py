@@ -145,8 +145,8 @@ class SleeveLink:
         self._armed.clear()
         self.address = None
 
-    def imagined(self, on_output: Callable[[SleeveLink], None]) -> SleeveLink:
-        """Return a copy for imagined frames, without encryption and without pending output."""
+    def sandbox_copy(self, on_output: Callable[[SleeveLink], None]) -> SleeveLink:
+        """Return a copy for the sandbox of a diagnosis, without encryption or pending output."""
         link = copy.copy(self)
         link._key, link._on_output = False, on_output
         link._pending, link._pending_size, link._datagrams = [], 0, []

@@ -11,7 +11,7 @@ from podwire.agents.weave.core.channel import MeshError, Peer, PeerConnection
 from podwire.agents.weave.core.mesh.carried import ChannelTable
 from podwire.agents.weave.core.mesh.events import ConnectionEnded, ConnectWanted
 from podwire.agents.weave.core.mesh.features import Introduction
-from podwire.agents.weave.core.mesh.mesh import MAX_STRANGERS, Mesh
+from podwire.agents.weave.core.mesh.mesh import MAX_UNIDENTIFIED, Mesh
 from podwire.agents.weave.core.mesh.messages import Gossip, Tag
 from podwire.agents.weave.core.mesh.pace import AT_ONCE, EVERY_S, Pace
 from podwire.agents.weave.core.mesh.records import DEFINITIONS, emit_record
@@ -166,11 +166,13 @@ def test_too_many_peers_and_too_many_unidentified_connections() -> None:
     join(mesh, Peer(THEIRS, "kube-1", 1))
     refused, _ = join(mesh, Peer(THEIRS + 1, "kube-2", 2))
     assert refused.close_reason == "Connection limit reached (1)"
-    strangers = [mesh.accept(f"10.0.0.2:{port}", now=0.0) for port in range(MAX_STRANGERS + 1)]
-    assert not any(each.is_closed for each in strangers[:-1])
+    unidentified = [
+        mesh.accept(f"10.0.0.2:{port}", now=0.0) for port in range(MAX_UNIDENTIFIED + 1)
+    ]
+    assert not any(each.is_closed for each in unidentified[:-1])
     assert (
-        strangers[-1].close_reason
-        == f"more than {MAX_STRANGERS} connections from unidentified peers"
+        unidentified[-1].close_reason
+        == f"more than {MAX_UNIDENTIFIED} connections from unidentified peers"
     )
 
 
