@@ -11,8 +11,7 @@ from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.announcements import (
     addresses_of,
     announced_condition,
-    announcing_interfaces,
-    announcing_node,
+    announcement_of,
 )
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.net.addr import address_or_none
@@ -73,11 +72,12 @@ class Speaker:
     def _wanted(self, key: str) -> tuple[list[int], list[str], str] | None:
         if not self._is_active or (service := self.services.get(key)) is None:
             return None
-        appointed = announcing_node(service)
+        announcement = announcement_of(service)
+        appointed = announcement.node
         overridden, interfaces = self._overrides.get(key, (None, None))
         if overridden != appointed:
             is_own = appointed == self._config.kubernetes_name
-            interfaces = announcing_interfaces(service) if is_own else None
+            interfaces = list(announcement.interfaces) if is_own else None
         ips: list[int] = [*filter(None, map(address_or_none, addresses_of(service)))]
         return None if interfaces is None else (ips, interfaces, appointed)
 

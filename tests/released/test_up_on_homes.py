@@ -6,14 +6,19 @@ import json
 import re
 import shutil
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 import pytest
 
+from podwire.emulator.kube.client.announcements import ANNOUNCEMENT, announced_condition
 from tests.released.checkout import THIS, Checkout, unpack, wait_until
 from tests.released.kube_objects import lacks, objects
 from tests.released.test_cluster_homes import ALL_HOMES, CHANGING, WELCOME
 from tests.support.harness import Podwire
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 pytestmark = [
     pytest.mark.e2e,
@@ -46,6 +51,27 @@ def take_calico_subnets(folder: Path, stored: dict[str, Any]) -> dict[str, set[s
         annotation = stored[f"Node/{node}"]["metadata"]["annotations"].pop(POD_SUBNETS, "")
         assert {*filter(None, annotation.split(","))} <= held
     return blocks
+
+
+def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) -> None:
+    """Check the only LoadBalancer Service, which was stored with a condition but no annotation."""
+
+    def announcer() -> str:
+        """Return the node in the annotation, if it is also that of the condition."""
+        listed = kubectl("get", "services", "-A", "-o", "json")
+        services = json.loads(listed)["items"]
+        (service,) = [each for each in services if each["spec"]["type"] == "LoadBalancer"]
+        facts = json.loads(service["metadata"]["annotations"].get(ANNOUNCEMENT, "{}"))
+        name: str = facts.get("node", "")
+        return name if f'"{name}"' in announced_condition(service)["message"] else ""
+
+    wait_until("the annotation names a node", lambda: announcer() != "")
+    (other,) = {"node-0", "node-1"} - {announcer()}
+    mac = cluster.node(announcer(), "cat", "/sys/class/net/eth0/address").out.strip()
+    arping = ("arping", "-c1", "-w1", "-I", "eth0", str(urlsplit(url).hostname))
+    wait_until(
+        f"{mac} answers ARP", lambda: mac in cluster.node(other, *arping, check=False).out.lower()
+    )
 
 
 @pytest.mark.parametrize("folder", ALL_HOMES)
@@ -92,6 +118,7 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             path = "jsonpath={.status.addresses[0].value}"
             url = f"http://{kubectl('get', '-n', 'shop', 'gateway/door', '-o', path)}/shop/"
             wait_until(f"{url} answers", lambda: WELCOME in page())
+            check_announcement(cluster, kubectl, url)
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out
         # From now on, the cluster's options are recorded.

@@ -10,25 +10,26 @@ from __future__ import annotations
 
 import hashlib
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of
 from podwire.emulator.kube.client.announcements import (
-    ADD_POOL,
     ANNOUNCED,
-    BY_BGP,
-    NO_COMMUNITY,
-    NO_SESSION,
-    NO_SPEAKER,
+    ANNOUNCEMENT,
     SEE_DIAGNOSE,
-    SPLIT,
-    announcement,
+    Announcement,
     announcing_node,
     established_peers,
 )
-from podwire.emulator.kube.client.meta import format_time, labels_of, node_ips, object_reference
+from podwire.emulator.kube.client.meta import (
+    annotations_of,
+    format_time,
+    labels_of,
+    node_ips,
+    object_reference,
+)
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.metallb import advertising, roster
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
@@ -48,6 +49,9 @@ FAILED: Final = "announceFailed"
 # Reasons of the condition.
 SUCCESS: Final = "NodeAssigned"
 NO_SESSIONS: Final = "NoSession"
+# Parts of the condition's message.
+_BY_BGP: Final = 'protocol "bgp"'
+_NO_SESSION: Final = "no selected node has an established BGP session"
 _NO_ROUTE: Final = "no node announces a route"
 # The most BGP speakers that the condition names.
 MAX_NAMED: Final = 8
@@ -83,12 +87,16 @@ class Cluster(NamedTuple):
 
 
 class ProtocolStatus(NamedTuple):
-    """The result for one protocol, as a part of the condition; ``warning`` is for an Event."""
+    """The result for one protocol, as a part of the condition; ``warning`` is for an Event.
+
+    ``facts`` has what programs need to know of the ``message``.
+    """
 
     message: str
     reason: str = "NoNodes"
     ranking: roster.Ranking | None = None
     warning: str = ""
+    facts: Announcement = Announcement()
 
 
 def candidate_of(node: Object, installation: Installation | None = None) -> Candidate | None:
@@ -144,18 +152,26 @@ def ranking_of(service: Object, slices: Iterable[Object], cluster: Cluster) -> r
 def plan_announcement(
     service: Object, slices: Iterable[Object], cluster: Cluster, now: float
 ) -> Plan:
-    """Update a Service's condition, and report a new layer 2 node; BGP speakers do their own."""
+    """Update a Service's condition and annotation, and report a new layer 2 node.
+
+    BGP speakers write their own events.
+    """
     current = condition_of(service, ANNOUNCED)
     conditions = (service.get("status") or {}).get("conditions") or ()
     others = [each for each in conditions if each is not current]
     verdicts = decide(service, advertising.serving_nodes(slices), cluster)
     if not verdicts:
-        return Plan((_patch(service, others),)) if current else Plan()
+        return Plan((_patch(service, others, annotation=None),)) if current else Plan()
     is_announced = any(each.reason == SUCCESS for each in verdicts)
     status = "True" if is_announced else "False"
     message = "; ".join(each.message for each in verdicts)
+    facts = _combined_facts(verdicts)
+    annotation = facts.annotation(message)
     if current and (current["status"], current.get("message")) == (status, message):
-        return Plan()
+        if annotations_of(service).get(ANNOUNCEMENT) == annotation:
+            return Plan()
+        # An earlier release wrote the condition, or a user has replaced the annotations.
+        return Plan((_patch(service, list(conditions), annotation=annotation),))
     condition = {
         "type": ANNOUNCED,
         "status": status,
@@ -163,12 +179,27 @@ def plan_announcement(
         "message": message,
         "lastTransitionTime": format_time(now),
     }
-    patch = _patch(service, [*others, condition])
+    patch = _patch(service, [*others, condition], annotation=annotation)
     reference = object_reference(service, SERVICES)
     events = [Emit(reference, "Warning", FAILED, x.warning) for x in verdicts if x.warning]
-    if (node := announcing_node(patch.body)) not in ("", announcing_node(service)):
-        events.append(Emit(reference, "Normal", ASSIGNED, announcement(node)))
+    if facts.node not in ("", announcing_node(service)):
+        events.append(Emit(reference, "Normal", ASSIGNED, _assigned_message(facts.node)))
     return Plan((patch, *events))
+
+
+def _combined_facts(verdicts: Sequence[ProtocolStatus]) -> Announcement:
+    """Merge the facts of all protocols; of two values for one field, the first counts."""
+    fields: dict[str, Any] = {}
+    for verdict in verdicts:
+        for name, value in verdict.facts._asdict().items():
+            if value:
+                fields.setdefault(name, value)
+    return Announcement(**fields)
+
+
+def _assigned_message(node: str) -> str:
+    """Return the message of MetalLB's event for the node that answers ARP."""
+    return f'announcing from node "{node}" with protocol "layer2"'
 
 
 def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[ProtocolStatus]:
@@ -201,11 +232,13 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Protoco
     in_layer_2 = partial(_in_layer_2, l2, ip, links, every)
     verdicts = [_among_speakers(in_layer_2, nodes, _no_answer(ip))] if l2 else []
     if routed:
-        text = f"the pod network is configured to announce {routed} with {BY_BGP}"
-        return [*verdicts, ProtocolStatus(text, SUCCESS)]
+        text = f"the pod network is configured to announce {routed} with {_BY_BGP}"
+        return [*verdicts, ProtocolStatus(text, SUCCESS, facts=Announcement(uses_bgp=True))]
     if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
-        text = f"{NO_COMMUNITY} that defines {missing[0]!r}"
-        verdicts.append(ProtocolStatus(text, reason="NoCommunity"))
+        text = f"a BGPAdvertisement waits for a Community that defines {missing[0]!r}"
+        verdicts.append(
+            ProtocolStatus(text, reason="NoCommunity", facts=Announcement(uses_bgp=True))
+        )
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
     if bgp:
@@ -229,7 +262,8 @@ def _among_speakers(
     ]
     if not lacking:
         return judge(nodes)
-    return ProtocolStatus(f"{silence}: {NO_SPEAKER} {abridged(lacking, MAX_NAMED)}", "NoSpeaker")
+    text = f"{silence}: no speaker pod runs on {abridged(lacking, MAX_NAMED)}"
+    return ProtocolStatus(text, "NoSpeaker", facts=Announcement(missing_speakers=text))
 
 
 def _no_answer(ip: int) -> str:
@@ -264,8 +298,24 @@ def _in_layer_2(
         )
     ranking = {name: limits.get(name, []) for name in rank(scores, format_ip(ip))}
     node, *rivals = roster.owners({name: nodes[name].failed for name in ranking})
-    split = f"; {SPLIT} {abridged(rivals, MAX_NAMED)}" if rivals else ""
-    return ProtocolStatus(announcement(node, ranking[node]) + split, SUCCESS, ranking)
+    facts = Announcement(
+        node=node,
+        interfaces=tuple(ranking[node]),
+        rivals=abridged(rivals, MAX_NAMED) if rivals else "",
+    )
+    return ProtocolStatus(_layer_2_message(facts), SUCCESS, ranking, facts=facts)
+
+
+def _layer_2_message(facts: Announcement) -> str:
+    """Return the part of the condition that names the node which answers ARP."""
+    # The nodes of release 0.3.0 and earlier parse this text, and can be in the same cluster.
+    text = _assigned_message(facts.node)
+    if facts.interfaces:
+        text += f" on {','.join(facts.interfaces)}"
+    if facts.rivals:
+        text += "; the speakers have lost contact, so the address is also announced from "
+        text += facts.rivals
+    return text
 
 
 def _no_interface(nodes: Sequence[str], address: str) -> str:
@@ -321,20 +371,27 @@ def _by_bgp(
                 speakers.append(name)
     if speakers:
         names = abridged([f'"{name}"' for name in speakers], MAX_NAMED)
-        return ProtocolStatus(f"announcing from nodes {names} with {BY_BGP}", SUCCESS)
-    advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
+        text = f"announcing from nodes {names} with {_BY_BGP}"
+        return ProtocolStatus(text, SUCCESS, facts=Announcement(uses_bgp=True))
+    setting, advice = cluster.ranges_setting, ""
+    if setting:
+        advice = f"the pod network has the routers' sessions; add the pool to {setting}"
     if has_peers:
-        return ProtocolStatus(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", NO_SESSIONS)
+        text = f"{_NO_ROUTE}: {_NO_SESSION}; {advice or SEE_DIAGNOSE}"
+        facts = Announcement(uses_bgp=True, pool_setting=setting)
+        return ProtocolStatus(text, NO_SESSIONS, facts=facts)
     if has_routes and advice:
-        return ProtocolStatus(f"{_NO_ROUTE}: {advice}", "NoPeers")
+        facts = Announcement(pool_setting=setting)
+        return ProtocolStatus(f"{_NO_ROUTE}: {advice}", "NoPeers", facts=facts)
     if has_routes:
         return ProtocolStatus(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
     return ProtocolStatus(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
 
 
-def _patch(service: Object, conditions: list[Object]) -> Patch:
-    body = {
-        "metadata": {"resourceVersion": service["metadata"]["resourceVersion"]},
-        "status": {"conditions": conditions or None},
-    }
+def _patch(service: Object, conditions: list[Object], *, annotation: str | None) -> Patch:
+    """Return the update of a Service's conditions; without an ``annotation``, it removes that."""
+    metadata: Object = {"resourceVersion": service["metadata"]["resourceVersion"]}
+    if annotation != annotations_of(service).get(ANNOUNCEMENT):
+        metadata["annotations"] = {ANNOUNCEMENT: annotation}
+    body = {"metadata": metadata, "status": {"conditions": conditions or None}}
     return Patch.of(SERVICES, service, body, "status")

@@ -16,12 +16,10 @@ from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.announcements import (
-    ADD_POOL,
-    NO_SPEAKER,
     SEE_DIAGNOSE,
-    SPLIT,
     addresses_of,
     announced_condition,
+    announcement_of,
     announcing_node,
     uses_bgp,
 )
@@ -93,19 +91,19 @@ def why_unannounced(inputs: Inputs) -> Reason | None:
 def _speaker_problem(inputs: Inputs) -> Reason | None:
     """Describe a missing speaker pod, or speakers that each consider the other one failed."""
     service, own = inputs.service, inputs.installation
-    parts = announced_condition(service).get("message", "").split("; ")
+    facts = announcement_of(service)
     address = f"{named('Service', service)}'s address {''.join(addresses_of(service)[:1])}"
-    if rivals := next((x.removeprefix(SPLIT).strip() for x in parts if SPLIT in x), ""):
+    if facts.rivals:
         cause = (
-            f"{announcing_node(service)} and {rivals} each answer for {address}, because their "
+            f"{facts.node} and {facts.rivals} each answer for {address}, because their "
             "MetalLB speakers cannot reach each other."
         )
         port = "7946 by default" if own else roster.BUILT_IN_PORT
         remedy = f"Let memberlist's TCP and UDP packets (port {port}) pass between nodes."
         return Reason("session-down", cause, remedy)
-    if own is None or not (missing := next((x for x in parts if NO_SPEAKER in x), "")):
+    if own is None or not facts.missing_speakers:
         return None
-    cause = f"MetalLB is installed, but does not announce {address} ({missing})."
+    cause = f"MetalLB is installed, but does not announce {address} ({facts.missing_speakers})."
     if not own.daemon_set:
         remedy = f"Apply MetalLB's manifest again: {own.namespace} has no DaemonSet of speakers."
         return Reason(_KIND, cause, remedy)
@@ -127,7 +125,7 @@ def _symptom(inputs: Inputs) -> Reason | None:
         cause = f"The route to {address} ends at the first router (no-advertise or no-export)"
         return Reason("route-missing", cause, "Remove these communities", [_LIST])
     cause = f"No node announces {address}{' by BGP' if owner else ''} ({message})"
-    if setting := message.partition(ADD_POOL)[2]:
+    if setting := announcement_of(service).pool_setting:
         return Reason(_KIND, cause, f"Add the pool's range to {setting}.")
     if condition["status"] == "True" and not owner:
         return None

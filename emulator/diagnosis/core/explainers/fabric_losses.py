@@ -33,7 +33,11 @@ from podwire.emulator.diagnosis.core.path import route_text
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.services import addresses, traffic
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.kube.client.announcements import ADD_POOL, announced_condition, uses_bgp
+from podwire.emulator.kube.client.announcements import (
+    announced_condition,
+    announcement_of,
+    uses_bgp,
+)
 from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.faults import SPEAKER
 from podwire.emulator.net.steps import DropOrigin
@@ -257,7 +261,8 @@ def _silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obsta
     if cuts and all(cuts):
         return cuts[0][0]
     # Perhaps only some nodes have a BGPPeer.
-    lacks_session = condition.get("reason") == "NoSession" and ADD_POOL not in condition["message"]
+    lacks_pool = bool(announcement_of(service).pool_setting)
+    lacks_session = condition.get("reason") == "NoSession" and not lacks_pool
     for each in (each for each in fabric.obstacles if each.nodes.intersection(names)):
         is_down = each.finding.kind == FindingKind.SESSION_DOWN or each.is_physical
         if (lacks_session and is_down) or (each.daemon == SPEAKER and uses_bgp(service)):

@@ -48,6 +48,7 @@ def reconcile(obj: dict[str, Any], nodes: frozenset[str] = NODES, **pods: dict[s
     for action in plan.actions:
         if isinstance(action, Patch):
             obj["status"] |= action.body["status"]
+            obj["metadata"] |= action.body["metadata"]
     return plan
 
 
