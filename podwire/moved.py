@@ -363,6 +363,7 @@ LATER: Final = (
     ("agents.gossip.parts.dataplane", "agents.gossip.node.dataplane"),
     ("agents.gossip.parts.families", "agents.gossip.node.families"),
     ("agents.gossip.parts.go_flags", "agents.gossip.node.go_flags"),
+    ("agents.gossip.node.go_flags", "emulator.base.go.flags"),
     ("agents.gossip.parts.keys", "agents.gossip.node.keys"),
     ("agents.gossip.parts.node", "agents.gossip.node.assembly"),
     ("agents.gossip.parts.planned", "agents.gossip.node.initial_members"),

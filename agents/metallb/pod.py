@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.metallb.core.options import LEVELS, MemberlistOptions, Options
 from podwire.agents.metallb.statuses import write_statuses
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.go.flags import flag_value, has_switch
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.meta import format_time
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.kube.metallb.installation import IGNORE_EXCLUSION, has_switch
+from podwire.emulator.kube.metallb.installation import IGNORE_EXCLUSION
 from podwire.emulator.net.addr import is_port
-from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT, in_cluster_client
 
 if TYPE_CHECKING:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.flags import split_flag
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -36,11 +37,14 @@ def parse_options(argv: Sequence[str], env: Mapping[str, str]) -> IfaceOptions:
     found: dict[str, list[str]] = {flag: [] for flag in FLAGS}
     words = iter(argv)
     for word in words:
-        flag, has_value, value = word.lstrip("-").partition("=")
-        if word.startswith("-") and flag in found:
-            if (given := value if has_value else next(words, None)) is None:
-                raise UsageError(f"flag needs an argument: -{flag}")
-            found[flag].append(given)
+        flag, value = split_flag(word)
+        if flag not in found:
+            continue
+        if value is None:
+            value = next(words, None)
+        if value is None:
+            raise UsageError(f"flag needs an argument: -{flag}")
+        found[flag].append(value)
     names, patterns, can_reach, public_ip = (
         tuple(filter(None, found[flag] or [env.get(variable, "")]))
         for flag, variable in zip(FLAGS, VARIABLES, strict=True)

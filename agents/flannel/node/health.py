@@ -8,8 +8,9 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.net.addr import is_port, join_host_port
-from podwire.emulator.userland.workloads.go_program import flag_value, listen_host, text_response
+from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import HttpService
 
 if TYPE_CHECKING:

@@ -16,6 +16,7 @@ from podwire.agents.flannel.core.config import (
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod, changed_keys
 from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.base.go.flags import split_flag
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import FLANNELD
 
@@ -74,9 +75,9 @@ def read_ip_masq(argv: Sequence[str], env: Mapping[str, str]) -> bool:
     """Return the value of ``--ip-masq``, or else of its variable; raises ConfigError."""
     text = env.get(_MASQ_VARIABLE) or "false"
     for word in argv:
-        flag, has_value, value = word.lstrip("-").partition("=")
-        if word.startswith("-") and flag == "ip-masq":
-            text = value if has_value else "true"
+        flag, value = split_flag(word)
+        if flag == "ip-masq":
+            text = "true" if value is None else value
     if (is_on := parse_bool(text)) is None:
         raise ConfigError(f'invalid boolean value "{text}" for -ip-masq: parse error')
     return is_on

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.gossip.core.serf.coordinates import Coordinate
 from podwire.agents.gossip.core.serf.queries import PING
 from podwire.agents.gossip.core.serf.rpc import PORT
-from podwire.agents.gossip.node.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.node.rpc_client import RpcClient, SerfCommandError, SerfRpcError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.flags import FlagError, parse_flags
 from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.shell.context import Command
@@ -19,7 +19,7 @@ from podwire.emulator.userland.shell.context import Command
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-    from podwire.agents.gossip.node.go_flags import Flags
+    from podwire.emulator.base.go.flags import Flags
     from podwire.emulator.userland.shell.context import ShellContext
 
     Run = Callable[[ShellContext, RpcClient, Flags], Awaitable[int]]

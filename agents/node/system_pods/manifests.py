@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.go.flags import split_flag
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
@@ -47,10 +49,10 @@ class SystemContainer:
         """Return a command line without ``read_flags`` and their values."""
         found, rest = [], iter(words)
         for word in rest:
-            flag, has_value, _ = word.lstrip("-").partition("=")
-            if not (word.startswith("-") and flag in self.read_flags):
+            flag, value = split_flag(word)
+            if flag not in self.read_flags:
                 found.append(word)
-            elif not has_value and flag not in self.switches:
+            elif value is None and flag not in self.switches:
                 next(rest, None)
         return found
 

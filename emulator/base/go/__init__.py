@@ -1,1 +1,1 @@
-"""What imitated Go programs need from Go's standard library: booleans, durations and regexps."""
+"""What imitated Go programs need from Go's libraries: booleans, durations, flags and regexps."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.base.go.flags import has_switch
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting
 
@@ -69,13 +69,6 @@ def running_speaker(pod: Object) -> tuple[str, bool] | None:
         return None
     argv = [*(own.get("command") or ()), *(own.get("args") or ())]
     return spec["nodeName"], has_switch(argv, IGNORE_EXCLUSION)
-
-
-def has_switch(argv: Iterable[str], name: str) -> bool:
-    """Return the value of a boolean flag in Go's syntax."""
-    flags = (word.lstrip("-").partition("=") for word in argv if word.startswith("-"))
-    values = [value if equals else "true" for flag, equals, value in flags if flag == name]
-    return bool(values and parse_bool(values[-1]))
 
 
 def _container(spec: Object, image: str) -> Object | None:

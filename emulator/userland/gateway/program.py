@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.resource import SECRETS
 from podwire.emulator.kube.gateway.attachment import attach
@@ -19,7 +20,6 @@ from podwire.emulator.userland.ingress.program import (
     serve_and_follow,
 )
 from podwire.emulator.userland.nginx.programs import CONFIG, Master
-from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
 
 if TYPE_CHECKING:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NAMESPACES, PODS, SERVICES
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
@@ -21,7 +22,6 @@ from podwire.emulator.userland.dns.core.server import Environment, build_server
 from podwire.emulator.userland.dns.listener import DnsListener
 from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 from podwire.emulator.userland.workloads.entry_point import checked
-from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, plain_error
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image, version_of
 from podwire.emulator.userland.workloads.in_cluster import in_cluster_client

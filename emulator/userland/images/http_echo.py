@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.userland.workloads.entry_point import checked
-from podwire.emulator.userland.workloads.go_program import (
-    flag_value,
-    listen_and_serve,
-    text_response,
-)
+from podwire.emulator.userland.workloads.go_program import listen_and_serve, text_response
 from podwire.emulator.userland.workloads.image import Image
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import APISERVICES, SECRETS, Resource
 from podwire.emulator.userland.workloads.entry_point import checked
-from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image
 from podwire.emulator.userland.workloads.in_cluster import in_cluster_client
 from podwire.emulator.userland.workloads.tls_files import self_signed

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.core.command_line import CommandLineError, parse
+from podwire.emulator.base.go.flags import FlagError
+from podwire.emulator.userland.images.agnhost.core.command_line import parse
 from podwire.emulator.userland.images.agnhost.serve_hostname import FLAGS, run
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image
 
@@ -18,8 +19,8 @@ async def serve_hostname(ctx: ContainerContext) -> int:
     try:
         options = parse([re.sub("^-(?=[a-z])", "--", word) for word in ctx.argv[1:]], FLAGS)
         if options.operands:
-            raise CommandLineError(f"unexpected argument: {options.operands[0]}")
-    except CommandLineError as error:
+            raise FlagError(f"unexpected argument: {options.operands[0]}")
+    except FlagError as error:
         ctx.print_error(str(error))
         return 2
     # Unlike agnhost, it ends the name with a newline.

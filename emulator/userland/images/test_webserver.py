@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.core.command_line import CommandLineError, parse
+from podwire.emulator.base.go.flags import FlagError
+from podwire.emulator.userland.images.agnhost.core.command_line import parse
 from podwire.emulator.userland.images.agnhost.files import FLAGS, run
 from podwire.emulator.userland.images.agnhost.server_base import EXIT_SIGTERM
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image
@@ -18,8 +19,8 @@ async def test_webserver(ctx: ContainerContext) -> int:
     try:
         options = parse(ctx.argv[1:], FLAGS)
         if options.operands:
-            raise CommandLineError(f"accepts at most 0 arg(s), received {len(options.operands)}")
-    except CommandLineError as error:
+            raise FlagError(f"accepts at most 0 arg(s), received {len(options.operands)}")
+    except FlagError as error:
         ctx.print_error(f"Error: {error}")
         return 1
     return await run(ctx, options) or EXIT_SIGTERM

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import (
-    flag_value,
     header_lines,
     header_map,
     json_bytes,

@@ -9,6 +9,7 @@ import ssl
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
@@ -51,7 +52,6 @@ from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.programs import CONFIG, Master
 from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.files import MemoryFiles
-from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 

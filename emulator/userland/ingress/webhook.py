@@ -8,8 +8,9 @@ import posixpath
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.net.addr import is_port
-from podwire.emulator.userland.workloads.go_program import flag_value, listen_host, text_response
+from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, body_of
 from podwire.emulator.userland.workloads.tls_files import tls_context
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import split_flag
+
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
 
@@ -36,16 +38,16 @@ def checked(
         unused = []
         while words:
             word = words.pop(0)
-            flag, equals, _ = word.lstrip("-").partition("=") if word[:1] == "-" else ("", "", "")
+            flag, value = split_flag(word)
             if flag in rejected.split():
                 ctx.print_error(f"{name}: {word.partition('=')[0]} is not emulated")
                 return EXIT_USAGE
             if f"{flag}=" not in known:
                 unused += [] if flag in known else [word]
-            elif not equals and not words:
+            elif value is None and not words:
                 ctx.print_error(f"flag needs an argument: {word}")
                 return EXIT_USAGE
-            elif not equals:
+            elif value is None:
                 del words[0]
         unused += [f"${each}" for each in ctx.env if each.startswith(tuple(variables.split()))]
         if unused:

@@ -30,18 +30,6 @@ _HTML: Final = re.compile(
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 
-def flag_value(argv: tuple[str, ...], name: str, default: str) -> str:
-    """The last value of ``-name=value``, ``--name=value`` or ``--name value``, as in Go."""
-    for index, word in reversed([*enumerate(argv)]):
-        key, equals, value = word.lstrip("-").partition("=")
-        if word.startswith("-") and key == name:
-            if equals:
-                return value
-            if index + 1 < len(argv):
-                return argv[index + 1]
-    return default
-
-
 def text_response(body: str, status: int = 200) -> web.Response:
     """The response of a handler that writes text with ``fmt.Fprint``."""
     kind = "html" if _HTML.match(body) else "plain"

@@ -6,11 +6,8 @@ import asyncio
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.userland.images.agnhost.core.command_line import (
-    CommandLineError,
-    flags_help,
-    parse,
-)
+from podwire.emulator.base.go.flags import FlagError
+from podwire.emulator.userland.images.agnhost.core.command_line import flags_help, parse
 from podwire.emulator.userland.images.agnhost.core.subcommands import NOT_BUILT, root_help, unknown
 from podwire.emulator.userland.images.agnhost.server_base import EXIT_SIGTERM
 from podwire.emulator.userland.shell.context import Command
@@ -139,7 +136,7 @@ async def agnhost(ctx: ContainerContext) -> int:
     try:
         options = parse(() if subcommand.operands is None else words[1:], flags)
         _check_operands(options, subcommand.operands)
-    except CommandLineError as error:
+    except FlagError as error:
         ctx.print_error(f"Error: {error}")
         return 1
     run: Run = getattr(module, subcommand.run)
@@ -150,9 +147,9 @@ async def agnhost(ctx: ContainerContext) -> int:
 def _check_operands(options: Options, wanted: int | None) -> None:
     found = len(options.operands)
     if wanted and found != wanted:
-        raise CommandLineError(f"accepts {wanted} arg(s), received {found}")
+        raise FlagError(f"accepts {wanted} arg(s), received {found}")
     if wanted == 0 and found:
-        raise CommandLineError(f"accepts at most 0 arg(s), received {found}")
+        raise FlagError(f"accepts at most 0 arg(s), received {found}")
 
 
 def _help(words: Sequence[str]) -> str:

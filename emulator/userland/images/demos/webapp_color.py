@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.userland.workloads.entry_point import checked
-from podwire.emulator.userland.workloads.go_program import flag_value, listen_and_serve
+from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image
 from podwire.emulator.userland.workloads.python_http import flask_response, flask_starts
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.files import file_response
@@ -20,12 +21,7 @@ from podwire.emulator.userland.images.kuard.names import QueryError, resolve
 from podwire.emulator.userland.images.kuard.probe import Probe
 from podwire.emulator.userland.images.kuard.queues import QueueError, Queues
 from podwire.emulator.userland.shell.context import whole_number
-from podwire.emulator.userland.workloads.go_program import (
-    flag_value,
-    listen_and_serve,
-    log,
-    text_response,
-)
+from podwire.emulator.userland.workloads.go_program import listen_and_serve, log, text_response
 from podwire.emulator.userland.workloads.httpd import Response, body_of, client_of
 
 if TYPE_CHECKING:

@@ -10,10 +10,11 @@ import asyncio
 import base64
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import SECRETS
 from podwire.emulator.net.addr import is_port
-from podwire.emulator.userland.workloads.go_program import flag_value, text_response
+from podwire.emulator.userland.workloads.go_program import text_response
 from podwire.emulator.userland.workloads.httpd import serve_until_stopped
 from podwire.emulator.userland.workloads.in_cluster import (
     ACCOUNT,

@@ -12,7 +12,6 @@ import pytest
 
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
-from podwire.agents.gossip.node.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.node.keys import KeyFile, generated_key
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -125,18 +124,3 @@ def test_profiles_are_serf_s() -> None:
     assert PROFILES["lan"].suspicion_s(50, 2, 2) == pytest.approx(6.8, abs=0.01)
     assert PROFILES["wan"].transmit_limit(5) == 4
     assert PROFILES["local"].probe_timeout_s == 0.2
-
-
-def test_options_are_read_as_go_does() -> None:
-    flags = {"list": False, "key": "", "tag": []}
-    found = parse_flags(["-list", "--key", "a", "-tag=x=1", "-tag", "y", "rest", "-list"], flags)
-    assert found.values == {"list": True, "key": "a", "tag": ["x=1", "y"]}
-    assert found.arguments == ("rest", "-list")
-    assert parse_flags(["-list=false", "--", "-x"], flags).arguments == ("-x",)
-    for argv, reason in (
-        (["-no"], "flag provided but not defined: -no"),
-        (["-key"], "flag needs an argument: -key"),
-        (["-list=2"], 'invalid boolean value "2" for -list'),
-    ):
-        with pytest.raises(FlagError, match=reason):
-            parse_flags(argv, flags)

@@ -9,13 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.emulator.base.go.flags import FlagError
 from podwire.emulator.net.addr import join_host_port, split_host_port
 from podwire.emulator.userland.images.agnhost.core.close_wait import ClientOptions, read_options
-from podwire.emulator.userland.images.agnhost.core.command_line import (
-    CommandLineError,
-    Flag,
-    parse,
-)
+from podwire.emulator.userland.images.agnhost.core.command_line import Flag, parse
 from podwire.emulator.userland.images.agnhost.core.grpc_health import HealthConnection
 from podwire.emulator.userland.images.agnhost.core.guest_store import (
     MAX_KEYS,
@@ -78,14 +75,14 @@ def test_flags_have_the_forms_of_pflag(words: list[str]) -> None:
     ],
 )
 def test_an_invalid_flag_is_reported_with_the_pflag_message(words: list[str], said: str) -> None:
-    with pytest.raises(CommandLineError) as error:
+    with pytest.raises(FlagError) as error:
         parse(words, FLAGS)
     assert str(error.value) == said
 
 
 @given(st.lists(st.text("-=pw1s ", max_size=8), max_size=6))
 def test_any_arguments_are_parsed_or_rejected(words: list[str]) -> None:
-    with contextlib.suppress(CommandLineError):
+    with contextlib.suppress(FlagError):
         parse(words, FLAGS)
 
 

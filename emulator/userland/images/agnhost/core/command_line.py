@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.flags import FlagError
+from podwire.emulator.base.go.pflags import Option, SingleLetterParser
 from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.kube.apimachinery.gotext import quote
 
@@ -13,10 +15,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     Value = bool | int | float | str
-
-
-class CommandLineError(Exception):
-    """The words do not fit the flags; the message is pflag's or cobra's."""
 
 
 class Flag(NamedTuple):
@@ -33,7 +31,7 @@ class Flag(NamedTuple):
         return {bool: "", int: "int", float: "duration", str: "string"}[type(self.default)]
 
     def parse(self, text: str) -> Value:
-        """The value of a text; raises CommandLineError."""
+        """The value of a text; raises FlagError."""
         problem = ""
         match self.default:
             case bool():
@@ -53,7 +51,7 @@ class Flag(NamedTuple):
             case _:
                 return text
         shown = f"-{self.short}, --{self.name}" if self.short else f"--{self.name}"
-        raise CommandLineError(f"invalid argument {quote(text)} for {quote(shown)} flag: {problem}")
+        raise FlagError(f"invalid argument {quote(text)} for {quote(shown)} flag: {problem}")
 
 
 # What all programs of Kubernetes take for their log.
@@ -99,44 +97,22 @@ def go_int(text: str) -> int | None:
 
 
 def parse(words: Sequence[str], flags: Iterable[Flag]) -> Options:
-    """Read ``--name value``, ``--name=value``, ``-n value`` and operands; raises CommandLineError.
+    """Read ``--name value``, ``--name=value``, ``-n value`` and operands; raises FlagError.
 
     ``--`` ends the flags.
     """
-    known = (*flags, *LOG_FLAGS)
-    by_name = {flag.name: flag for flag in known}
-    by_letter = {flag.short: flag for flag in known if flag.short}
-    values: dict[str, Value] = {flag.name: flag.default for flag in known}
-    operands: list[str] = []
-    left = list(words)
-    while left:
-        word = left.pop(0)
-        if word == "--":
-            operands += left
-            break
-        if not word.startswith("-") or word == "-":
-            operands.append(word)
-            continue
-        if word.startswith("--"):
-            name, equals, text = word[2:].partition("=")
-            flag = by_name.get(name) or by_name.get(name.replace("_", "-"))
-            if flag is None:
-                raise CommandLineError(f"unknown flag: --{name}")
-        else:
-            flag = by_letter.get(word[1])
-            if flag is None:
-                raise CommandLineError(f"unknown shorthand flag: {word[1]!r} in {word}")
-            text = word[2:].removeprefix("=")
-            equals = text
-        if not equals:
-            if isinstance(flag.default, bool):
-                text = "true"
-            elif left:
-                text = left.pop(0)
-            else:
-                raise CommandLineError(f"flag needs an argument: {word}")
-        values[flag.name] = flag.parse(text)
-    return Options(values, tuple(operands))
+    by_name = {flag.name: flag for flag in (*flags, *LOG_FLAGS)}
+    values: dict[str, Value] = {name: flag.default for name, flag in by_name.items()}
+    options = {
+        name: Option(flag.short, switch=isinstance(flag.default, bool))
+        for name, flag in by_name.items()
+    }
+
+    def set_value(name: str, text: str) -> None:
+        values[name] = by_name[name].parse(text)
+
+    operands = SingleLetterParser(options, set_value).parse(words)
+    return Options(values, (*operands.words, *(operands.rest or ())))
 
 
 def flags_help(name: str, flags: Iterable[Flag]) -> str:

@@ -5,18 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go.booleans import FALSE, TRUE
+from podwire.emulator.base.go.booleans import TRUE, parse_bool
+from podwire.emulator.base.go.pflags import Parser
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-
-class Option(NamedTuple):
-    """An option: its letter, whether it is a switch, and its value where it has no argument."""
-
-    letter: str = ""
-    switch: bool = False
-    alone: str | None = None
+    from podwire.emulator.base.go.pflags import Option
 
 
 class Arguments(NamedTuple):
@@ -56,73 +51,15 @@ def parse(words: Sequence[str], options: Mapping[str, Option], *, mixed: bool = 
     Without ``mixed``, options end at the first operand unless ``--`` follows.
     Raises UsageError in kubectl's words.
     """
-    letters = {option.letter: name for name, option in options.items() if option.letter}
-    found = Arguments([], None, {})
-    left = list(words)
-    while left:
-        word = left.pop(0)
-        if word == "--":
-            return found._replace(rest=left)
-        if len(word) < 2 or not word.startswith("-"):
-            found.words.append(word)
-            if not mixed and "--" not in left:
-                # The command that a pod runs: its options are its own.
-                found.words.extend(left)
-                break
-            continue
-        if word.startswith("--"):
-            name, equals, value = word[2:].partition("=")
-            if name not in options:
-                raise UsageError(f"unknown flag: --{name}")
-            _take(found, name, options[name], value if equals else None, left, word)
-            continue
-        _take_letters(found, word, letters, options, left)
-    return found
+    values: dict[str, list[str]] = {}
 
+    def add_value(name: str, value: str) -> None:
+        if options[name].switch and parse_bool(value) is None:
+            raise UsageError(
+                f'invalid argument "{value}" for "--{name}" flag: strconv.ParseBool: parsing '
+                f'"{value}": invalid syntax'
+            )
+        values.setdefault(name, []).append(value)
 
-def _take_letters(
-    found: Arguments,
-    word: str,
-    letters: Mapping[str, str],
-    options: Mapping[str, Option],
-    left: list[str],
-) -> None:
-    """Read a word such as ``-it`` or ``-nkube-system``."""
-    rest = word[1:]
-    while rest:
-        letter, rest = rest[0], rest[1:]
-        if letter not in letters:
-            raise UsageError(f"unknown shorthand flag: '{letter}' in {word}")
-        name = letters[letter]
-        option = options[name]
-        if option.switch and not rest.startswith("="):
-            _take(found, name, option, None, left, word)
-            continue
-        value = rest.removeprefix("=") if rest else None
-        _take(found, name, option, value, left, f"'{letter}' in {word}")
-        return
-
-
-def _take(
-    found: Arguments,
-    name: str,
-    option: Option,
-    value: str | None,
-    left: list[str],
-    word: str,
-) -> None:
-    if value is None:
-        if option.switch:
-            value = "true"
-        elif option.alone is not None:
-            value = option.alone
-        elif left:
-            value = left.pop(0)
-        else:
-            raise UsageError(f"flag needs an argument: {word}")
-    if option.switch and value not in (*TRUE, *FALSE):
-        raise UsageError(
-            f'invalid argument "{value}" for "--{name}" flag: strconv.ParseBool: parsing '
-            f'"{value}": invalid syntax'
-        )
-    found.options.setdefault(name, []).append(value)
+    operands = Parser(options, add_value).parse(words, mixed=mixed)
+    return Arguments(operands.words, operands.rest, values)

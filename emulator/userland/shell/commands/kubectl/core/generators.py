@@ -7,7 +7,7 @@ import posixpath
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.base.go.pflags import Option
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import to_json, to_yaml
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, output
 from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.output import name_line
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import watch_event
 from podwire.emulator.userland.shell.commands.kubectl.core import output, tables
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.create import report, send
 from podwire.emulator.userland.shell.commands.kubectl.verbs.delete import until_gone

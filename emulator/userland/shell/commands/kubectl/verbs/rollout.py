@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.resource import REPLICASETS
 from podwire.emulator.userland.shell.commands.kubectl.core import rollouts
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import TabWriter
 from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (

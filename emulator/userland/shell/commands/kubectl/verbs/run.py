@@ -6,10 +6,10 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find, of_object
 from podwire.emulator.userland.shell.commands.kubectl.streams import NoStreamError, attach
 from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send

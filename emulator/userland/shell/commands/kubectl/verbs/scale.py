@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,

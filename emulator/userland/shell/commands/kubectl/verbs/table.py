@@ -8,7 +8,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.base.go.pflags import Option
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping

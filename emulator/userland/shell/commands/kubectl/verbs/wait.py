@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option, parse
+from podwire.emulator.base.go.pflags import Option
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import parse
 
 OPTIONS = {
     "namespace": Option("n"),

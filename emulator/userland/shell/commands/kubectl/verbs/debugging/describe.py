@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.errors import ApiError
@@ -15,7 +16,6 @@ from podwire.emulator.kube.client.resource import (
     PODS,
     REPLICASETS,
 )
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.podnames import container_of, pod_named
 from podwire.emulator.userland.shell.commands.kubectl.streams import attach
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.podnames import pod_named
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
 from podwire.emulator.userland.shell.context import READ_BYTES, os_error_text, whole_number

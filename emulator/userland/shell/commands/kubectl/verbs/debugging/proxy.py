@@ -11,6 +11,7 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.base.http_urls import origin_form
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
@@ -21,7 +22,6 @@ from podwire.emulator.net.aio.stack_http import (
     StackSite,
     StreamResponse,
 )
-from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
 from podwire.emulator.userland.shell.context import os_error_text
 
