@@ -29,8 +29,8 @@ ROOTS: Final = ("emulator", "agents", "etcd")
 _TODAY: Final = "podwire."
 
 
-def _moved(room: str, modules: dict[str, str]) -> dict[str, str]:
-    return {f"{room}.{old}": f"{room}.{new}" for old, new in modules.items()}
+def _moved(package: str, modules: dict[str, str]) -> dict[str, str]:
+    return {f"{package}.{old}": f"{package}.{new}" for old, new in modules.items()}
 
 
 # What README.md and ARCHITECTURE.md of the first release named, or had classes of.

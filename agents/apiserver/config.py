@@ -58,7 +58,7 @@ WATCH_LIVENESS_S: Final = 15.0
 MIN_WATCH_S: Final = 1800.0
 # Consistent lists kept for their next page; each holds references only.
 MAX_LIST_SNAPSHOTS: Final = 64
-# Attempts of a patch when others change the object meanwhile (maxRetryWhenPatchConflicts).
+# Attempts of a patch when others change the object concurrently (maxRetryWhenPatchConflicts).
 PATCH_RETRIES: Final = 5
 
 
@@ -125,7 +125,7 @@ class ApiServerConfig:
     bindings allow him.  ``definitions`` are CustomResourceDefinitions that exist from the start.
     For API groups whose objects belong to another program, ``storage_roots`` has their place in
     etcd and ``admissions`` their validation, both by group.  ``kinds`` are modules with kinds
-    beside the built-in ones (emulator/kube/apimachinery/kinds/table.py).
+    in addition to the built-in ones (emulator/kube/apimachinery/kinds/table.py).
     """
 
     listen_host: str
@@ -152,7 +152,7 @@ class ApiServerConfig:
     definitions: tuple[Mapping[str, Any], ...] = ()
     # Served without being stored, until a stored definition of the same name replaces them.
     default_definitions: tuple[Mapping[str, Any], ...] = ()
-    # What a new cluster has beside what the API server itself needs.
+    # What a new cluster has in addition to what the API server itself needs.
     first_objects: tuple[Mapping[str, Any], ...] = ()
     storage_roots: Mapping[str, StorageRoot] = field(default_factory=dict)
     admissions: Mapping[str, Admission] = field(default_factory=dict)

@@ -62,7 +62,7 @@ class BirdDaemon:
         ``host_port`` translates a neighbour's configured port to the one of its host socket.
         ``listen`` may be a socket that listens already.  ``patience_s`` is how long a connection of
         a neighbour that is not configured yet is kept open: two nodes learn of each other at
-        different moments.  With 0 it is refused at once, as in BIRD.  It waits longer while its
+        different moments.  With 0 it is refused immediately, as in BIRD.  It waits longer while its
         host address ``is_expected`` to become known.
         """
         self.speaker = speaker

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.transport import TcpConnection
 
-# A route reflector may have as many clients that all start at once.
+# A route reflector may have as many clients that all start together.
 MAX_PENDING: Final = 1024
 # How often the timeout is extended for an expected host.  On an overloaded machine, rejecting it
 # would only add its retries to the load.
@@ -41,7 +41,7 @@ class PendingConnections:
 
     @property
     def is_open(self) -> bool:
-        """False where such connections are refused at once, as BIRD does."""
+        """False where such connections are refused immediately, as BIRD does."""
         return self._timeout_s > 0
 
     def take(self, tcp: TcpConnection, host: str, loop: asyncio.AbstractEventLoop) -> None:

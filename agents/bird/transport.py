@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 CLOSE_S: Final = 5.0
 # The send buffer beyond which routes wait as keys, not as bytes; BIRD has 64 KiB per socket.
 HIGH_WATER: Final = 1 << 20
-# Received at once: about 50,000 prefixes, 10 ms of work.
+# The most that one read receives: about 50,000 prefixes, 10 ms of work.
 READ_SIZE: Final = 256 * 1024
 
 
@@ -82,7 +82,7 @@ class TcpConnection(asyncio.Protocol):
         return str(self._transport.get_extra_info("peername")[0])
 
     def set_silent(self, silent: bool) -> None:
-        """Stop reading, or go on."""
+        """Pause or resume reading."""
         assert self._transport is not None
         self._is_silent = silent
         if silent and self._transport.is_reading():
@@ -119,7 +119,7 @@ class TcpConnection(asyncio.Protocol):
             self._transport.abort()
 
     def abort(self) -> None:
-        """End at once."""
+        """Close the connection immediately."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -172,7 +172,7 @@ class TcpConnection(asyncio.Protocol):
             self._transport.close()
 
     def abort_if_open(self) -> None:
-        """Close at once if data is still unsent."""
+        """Close immediately if data is still unsent."""
         if self._closing is not None:
             self._closing.cancel()
         if self._transport is not None and self._transport.get_write_buffer_size():

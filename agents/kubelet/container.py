@@ -401,7 +401,7 @@ class Container:
     def show_in(self, window: Window) -> None:
         """Give the program's real terminal the size of a client's window."""
 
-    def beside(
+    def spawn(
         self, work: Coroutine[Any, Any, T], name: str, *, is_inside: bool = True
     ) -> asyncio.Task[T]:
         """Start a task that stops with the container's program, if not earlier.
@@ -438,7 +438,7 @@ class Container:
             return EXIT_CRASH
         context = self.shell_context(stdin, stdout, stderr, interrupt, tty=tty)
         context.send_prompt = send_prompt
-        command = self.beside(_run_detached(context, argv), f"exec.{argv[0]}")
+        command = self.spawn(_run_detached(context, argv), f"exec.{argv[0]}")
         try:
             return await command
         except asyncio.CancelledError:

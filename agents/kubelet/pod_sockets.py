@@ -45,7 +45,7 @@ class PodSockets:
         except PodwireError as error:
             writer.write(frame(Kind.HEAD, {"errno": 0, "text": str(error)}))
             return
-        serving = container.beside(
+        serving = container.spawn(
             self._server.serve(call.params, container.network, reader, writer), "sockets"
         )
         try:

@@ -62,12 +62,12 @@ class Prober:
         """Probe until cancelled: first whether it has started, then the rest."""
         spec = self._container.spec
         if spec.startup is not None:
-            await self._watch_life("Startup", spec.startup)
+            await self._watch_health("Startup", spec.startup)
         async with asyncio.TaskGroup() as group:
             if spec.readiness is not None:
                 group.create_task(self._watch_readiness(spec.readiness))
             if spec.liveness is not None:
-                group.create_task(self._watch_life("Liveness", spec.liveness))
+                group.create_task(self._watch_health("Liveness", spec.liveness))
 
     async def _probe(self, kind: str, probe: ProbeSpec, *, report: bool = True) -> bool:
         await self._gate.until_open()
@@ -91,7 +91,7 @@ class Prober:
             await asyncio.sleep(wait_s)
             wait_s *= 2
 
-    async def _watch_life(self, kind: str, probe: ProbeSpec) -> None:
+    async def _watch_health(self, kind: str, probe: ProbeSpec) -> None:
         """Stop the container after too many failures; a startup probe ends with a success."""
         spec, tracker = self._container.spec, ProbeTracker(probe, initial=kind == "Liveness")
         await asyncio.sleep(probe.initial_delay_s)

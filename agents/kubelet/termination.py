@@ -92,4 +92,4 @@ class Stopper:
             ending.hook_ended_at = asyncio.get_running_loop().time()
             changed.set()
 
-        container.beside(run(), f"preStop.{pod.key}.{container.spec.name}")
+        container.spawn(run(), f"preStop.{pod.key}.{container.spec.name}")

@@ -358,7 +358,7 @@ class PodWorker:
         state = self.record.container(spec.name)
         state.is_in_hook = True
         run = run_hook(hook, self.pod, container, node.network, node.config.behavior.version)
-        hooked = container.beside(run, f"postStart.{self.pod.key}.{spec.name}")
+        hooked = container.spawn(run, f"postStart.{self.pod.key}.{spec.name}")
         failure = await self._while_wanted(hooked)
         state.is_in_hook = False
         if self.pod.deleting or self._removed:
@@ -454,7 +454,7 @@ class PodWorker:
         if container is not None and name in self._tasks:
             grace = self._grace_s if grace_s is None else lambda: min(grace_s, self._grace_s())
             ending = self._stopper.end(self.pod, (name,), grace, {})
-            container.beside(ending, f"stop.{self.pod.key}.{name}", is_inside=False)
+            container.spawn(ending, f"stop.{self.pod.key}.{name}", is_inside=False)
 
     def _grace_s(self) -> float:
         """How long a container has to end."""
@@ -488,7 +488,7 @@ class PodWorker:
             container.processes.signal_first(signal)
 
     async def stop(self, name: str, grace_s: float) -> None:
-        """Ask a container's first process to end, and kill it after the time of grace."""
+        """Ask a container's first process to end, and kill it after the grace period."""
         task = self._tasks.get(name)
         if task is not None:
             self.signal(name, "TERM")

@@ -28,7 +28,7 @@ class Belief(NamedTuple):
     state: str = ""
     tone: str = ""
     text: str = ""
-    # The name of the news that the belief rests on, which is the same on all nodes.
+    # The name of the update that the belief rests on, which is the same on all nodes.
     update: str = ""
     # The next hop to the peer's pods.
     via: str = ""
@@ -133,18 +133,18 @@ class ProtocolReport:
 
     def _changes(self, peer: str, old: Belief, new: Belief, source: str) -> None:
         state, tone, text, update, via, (label, since, until, about), relays = new
-        routine, news = self._is_behind, {}
+        routine, origin = self._is_behind, {}
         if routine and update:
-            news = {"update": update}
+            origin = {"update": update}
             text = text if peer == self.node else f"{self.node} knows that {update}"
         elif update != old.update:
-            news = {"update": update, "source": "" if peer == self.node else source}
-            if news["source"] and state == old.state:
+            origin = {"update": update, "source": "" if peer == self.node else source}
+            if origin["source"] and state == old.state:
                 text = f"{self.node} learns from {source} that {update}"
         if peer == self.node and update != old.update:
-            self.add("note", label=state, tone=tone, text=text, routine=routine, **news)
+            self.add("note", label=state, tone=tone, text=text, routine=routine, **origin)
         elif peer != self.node and (state, tone, update) != (old.state, old.tone, old.update):
-            self.add("belief", peer, state=state, tone=tone, text=text, routine=routine, **news)
+            self.add("belief", peer, state=state, tone=tone, text=text, routine=routine, **origin)
         if via != old.via or relays not in ((), old.relays):
             how = "directly" if via == peer else f"through {listed(relays or [via])}"
             text = f"sends packets for {peer} {how}" if via else f"has no route to {peer}"

@@ -27,7 +27,7 @@ async def end_victims(
     env: RoleEnv,
     scheduler_name: str,
 ) -> bool:
-    """Delete the victims with their time of grace; False if one of them stays."""
+    """Delete the victims with their grace period; False if one of them stays."""
     message = f"{scheduler_name}: preempting to accommodate a higher priority pod"
     condition = {
         "type": "DisruptionTarget",

@@ -48,7 +48,7 @@ class StepClock:
 
 
 class Measured(Generic[_T]):
-    """Awaits a coroutine in its place; ``longest_s`` is its longest stretch so far."""
+    """Awaits a coroutine in its place; ``longest_s`` is its longest stall of the event loop."""
 
     __slots__ = ("_clock", "_work", "longest_s")
 

@@ -42,7 +42,7 @@ class Session:
         self._post, self._stopwatch = post, stopwatch
         self._workspace: Workspace | None = None
         self._size: dict[str, Any] = {"type": "resize", "columns": 80}
-        self._has_news = False
+        self._has_updates = False
         self._active_at = self._next_output_at = -math.inf
         self._seconds: int | None = None
 
@@ -57,14 +57,14 @@ class Session:
             self._size = message
         if self._workspace is not None:
             self._workspace.receive(message)
-            self._has_news = True
+            self._has_updates = True
 
     def advance(self, now_s: float) -> float:
         """Run a short slice; return the seconds until the next call."""
         if (workspace := self._workspace) is None:
             return MAX_DELAY_S
-        if self._has_news:
-            self._has_news, self._active_at = False, now_s
+        if self._has_updates:
+            self._has_updates, self._active_at = False, now_s
         idle_s = now_s - self._active_at
         if delay_s := workspace.pacer.advance(now_s):
             delay_s = max(delay_s, IDLE_BATCH_S if idle_s > ACTIVE_S else ACTIVE_BATCH_S)

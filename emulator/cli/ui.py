@@ -117,7 +117,7 @@ async def _as_service(args: argparse.Namespace, url: str) -> AsyncGenerator[None
 
 
 async def _cluster_ended(args: argparse.Namespace) -> None:
-    """Return when no process of the cluster is left; the lock tells without sending a request."""
+    """Return when no process of the cluster is left; the lock shows that without a request."""
     while True:
         await asyncio.sleep(POLL_S)
         if ClusterDirectory(args.name).is_running():

@@ -305,7 +305,7 @@ async def _supervise(
 
     check()
     if abort_descriptor is not None:
-        loop.add_reader(abort_descriptor, supervisor.stop, End.GIVEN_UP)
+        loop.add_reader(abort_descriptor, supervisor.stop, End.ABORTED)
     try:
         # Its errors are read in shells that may have selected another cluster.
         with suggesting_for(plan.spec.name), signals.notifying(on_signal):

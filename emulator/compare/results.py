@@ -38,7 +38,7 @@ class Setting(NamedTuple):
 
 @dataclass(frozen=True)
 class Run:
-    """The values of one run.  ``limits`` has the seconds after which a wait was given up."""
+    """The values of one run.  ``limits`` has the seconds after which a wait timed out."""
 
     network: str
     setting: Setting

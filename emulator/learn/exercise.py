@@ -103,7 +103,7 @@ class Exercise:
         return results, ", ".join(name for uid, name in given.items() if now and uid not in now)
 
     async def inventory(self) -> dict[str, str]:
-        """Return each object's kind and name by its UID; nothing if the cluster cannot tell."""
+        """Return each object's kind and name by its UID; nothing if the request fails."""
         with contextlib.suppress(*_FAILURES):
             done = await asyncio.wait_for(self._run(Command("", _INVENTORY)), CHECK_TIMEOUT_S)
             rows = map(str.split, done.stdout.splitlines())

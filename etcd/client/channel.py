@@ -200,7 +200,7 @@ class Channel:
             self.switch_endpoint(connection)
 
     def switch_endpoint(self, connection: ClientConnection) -> None:
-        """Use another endpoint, if there is one, for later calls; those in progress go on."""
+        """Use another endpoint, if there is one, for later calls; those in progress continue."""
         if len(self._endpoints) > 1:
             connection.drain()
 

@@ -1,4 +1,4 @@
-"""Writes of keys that nobody else has changed, encoded by hand.
+"""Writes of keys that no other client has changed, encoded by hand.
 
 They are nearly all that an API server asks of etcd, and building their messages took longer than
 sending them.  Each is a usual transaction, for any etcd.

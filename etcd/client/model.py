@@ -38,7 +38,7 @@ def bounds(key: bytes, prefix: bool, range_end: bytes | None) -> tuple[bytes, by
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """``count`` includes keys beyond the limit; ``more`` tells whether there are any."""
+    """``count`` includes keys beyond the limit; ``more`` reports whether there are any."""
 
     kvs: tuple[KeyValue, ...]
     count: int

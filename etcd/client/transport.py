@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 # A response may be as large as the whole store: etcd doesn't limit what it sends.
 MAX_RECEIVE_BYTES = 2**31 - 1
-# One for each method, and anew for each token, which etcd's users get every few minutes.
+# One for each method, and again for each token, which etcd's users get every few minutes.
 MAX_HEADER_BLOCKS = 64
 # etcd answers GOAWAY "too_many_pings" to pings more often than every 5 s.
 MIN_PING_INTERVAL_S = 5.5
@@ -192,8 +192,8 @@ class ClientConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
-        # On the loopback the end of a server is told at once, and with only one endpoint a new
-        # connection is of no use while it hangs.
+        # On the loopback the exit of a server is reported immediately, and with only one endpoint a
+        # new connection is of no use while it hangs.
         is_local = str((transport.get_extra_info("peername") or ("",))[0]).startswith("127.")
         self._pings = not (is_local and self._keepalive is ONE_ENDPOINT)
         self._write()
@@ -254,7 +254,7 @@ class ClientConnection(asyncio.Protocol):
             self.close()
 
     def abort(self) -> None:
-        """Close the connection at once, without sending what is queued."""
+        """Close the connection immediately, without sending what is queued."""
         self.closed = True
         if self._transport is not None:
             self._transport.abort()
@@ -337,7 +337,7 @@ class ClientConnection(asyncio.Protocol):
 
     @property
     def is_free(self) -> bool:
-        """Whether a call can begin at once."""
+        """Whether a call can begin immediately."""
         return (
             not self.closed
             and self._transport is not None
@@ -455,7 +455,7 @@ class ClientConnection(asyncio.Protocol):
         self._end(event.stream_id, error)
 
     def _on_go_away(self, event: h2.GoAway) -> None:
-        """Let the calls that the server has seen go on; the others are safe to repeat elsewhere."""
+        """Let the calls that the server has seen continue; others are safe to repeat elsewhere."""
         self.closed = True
         unseen = NotSentError(Code.UNAVAILABLE, f"{self.endpoint} is shutting down")
         for stream_id in [number for number in self._streams if number > event.last_stream_id]:

@@ -44,7 +44,7 @@ RAFT_OVERHEAD_BYTES = 18
 # etcd has no limit; a lease takes half a kilobyte, and a million is far beyond etcd's
 # recommendation.
 MAX_LEASES = 1_000_000
-# Upper bound of the tags, lengths and lease id in a put, beside its key and value.
+# Upper bound of the tags, lengths and lease id in a put, apart from its key and value.
 PUT_OVERHEAD_BYTES = 82
 # Alarm types a member can raise.
 ALARMS = (pb.NOSPACE, pb.CORRUPT)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.etcd.core.mvcc import Store
 
 _MOD: Final = pb.Compare.MOD
-# Upper bound of the bytes that one operation adds to a request, beside its keys and its value.
+# Upper bound of the bytes that one operation adds to a request, apart from its keys and its value.
 OVERHEAD_BYTES: Final = 150
 
 

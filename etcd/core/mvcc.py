@@ -221,7 +221,7 @@ class Store:
     def compact(self, revision: int) -> None:
         """Remove versions that no read at or after ``revision`` can see; raises etcd's errors.
 
-        They become invisible at once; ``compact_step`` then frees their memory.
+        They become invisible immediately; ``compact_step`` then frees their memory.
         """
         if revision <= self.compacted:
             raise EtcdError(*COMPACTED)

@@ -162,7 +162,7 @@ def range_response(store: Store, request: pb.RangeRequest, seen_revision: int) -
         kvs = kvs[:limit]
     header = pb.ResponseHeader(revision=seen_revision)
     response = pb.RangeResponse(header=header, more=more, count=found.total)
-    # In place: a message of its own, and its copy, would take twice as long.
+    # In place: a separate message, and its copy, would take twice as long.
     add, keys_only = response.kvs.add, request.keys_only
     for kv in kvs:
         message = add()

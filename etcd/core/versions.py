@@ -60,7 +60,7 @@ def consume(
     base: int,
     log: list[Changes | KeyValue],
 ) -> Iterator[tuple[int, int, KeyValue]]:
-    """Yield rows like ``Rows``, emptying the lists: freeing a million at once would block."""
+    """Yield rows like ``Rows``, emptying the lists: freeing a million in one step would block."""
     nothing: Changes = ()
     for at, kv in enumerate(kept):
         kept[at] = _GONE

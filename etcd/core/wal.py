@@ -93,7 +93,7 @@ class FileHeader(NamedTuple):
 
 
 class Meta(NamedTuple):
-    """The state in a snapshot beside rows, leases and alarms."""
+    """The state in a snapshot apart from rows, leases and alarms."""
 
     raft_term: int
     raft_index: int

@@ -204,7 +204,7 @@ class EtcdServer:
             if task is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
-        # Abort connections whose last bytes could not be sent at once.
+        # Abort connections whose last bytes could not be sent immediately.
         await asyncio.sleep(0)
         for connection in list(self.connections):
             connection.abort()

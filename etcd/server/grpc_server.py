@@ -32,7 +32,7 @@ WRITE_HIGH_WATER_BYTES = 1024 * 1024
 MAX_BACKLOG_BYTES = 64 * 1024 * 1024
 # Bytes of incomplete requests on a connection; a call that exceeds it is refused.
 MAX_UNFINISHED_BYTES = 64 * 1024 * 1024
-# Calls with a shorter timeout fail at once.
+# Calls with a shorter timeout fail immediately.
 SHORTEST_TIMEOUT_S = 1e-6
 DEADLINE = (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 # Cached routes: as many as header blocks in the HPACK decoder's cache.

@@ -69,7 +69,7 @@ class LongCall:
 
     def _run_when_durable(self, request: Message) -> Slices:
         # Changes that are not durable may still be undone if the disk is full; and an unfinished
-        # compaction would have to be completed at once.
+        # compaction would have to be completed in one step.
         while self._member.engine.dirty or self._member.engine.store.compacting:
             yield WAIT
         yield from self._serve(self._member, self._reply, request)

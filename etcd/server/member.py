@@ -61,7 +61,7 @@ class Work(Protocol):
     """A long task, done in slices, one per iteration of the event loop."""
 
     def step(self) -> bool:
-        """Do one slice; return True if the next one can follow at once.
+        """Do one slice; return True if the next one can follow immediately.
 
         If not, the task is finished or waits for a slow client.
         """
@@ -260,7 +260,7 @@ class Member:
             self.schedule_flush()
 
     def _disk_full(self, reason: str, waiting: list[tuple[Caller, int, bytes, bool]]) -> None:
-        """Return to the state on disk: nobody has a response that depends on the lost changes."""
+        """Return to the state on disk: no sent response depends on the lost changes."""
         self.env.log.error("%s; NOSPACE alarm raised, writes are rejected", reason)
         old = self.engine
         engine = self._recover()

@@ -171,7 +171,7 @@ class _RecipeWatch:
     def send(self, payload: bytes) -> None:
         batch = pb.WatchResponse.FromString(payload)
         if batch.events or batch.canceled:
-            # Not at once: the hub is iterating over its watchers.
+            # Not immediately: the hub is iterating over its watchers.
             self._member.loop.call_soon(self._deliver, batch)
 
     def _deliver(self, batch: pb.WatchResponse) -> None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 class V2Keys:
     """Operations for the HTTP side of the v2 API.
 
-    Changes are applied at once; respond through ``Member.respond``, when they are durable.
+    Changes are applied immediately; respond through ``Member.respond``, when they are durable.
     """
 
     def __init__(self, member: Member) -> None:

@@ -252,7 +252,7 @@ class V2Handler:
             response = web.StreamResponse(headers=self._key_headers(keys.store.index))
             response.headers.update(self._cors)
             response.enable_chunked_encoding()
-            # Send the headers at once, before there is an event.
+            # Send the headers immediately, before there is an event.
             await response.prepare(request)
             await self._write_events(response, poll, watcher)
             await response.write_eof()

@@ -31,7 +31,7 @@ class Referee:
         self.members = MemberChecks(network, self.deadlines, result)
         self._flows: list[Flow] = []
         self._link_updates_before = 0
-        self._gives_up_at = math.inf
+        self._stops_at = math.inf
 
     def begin(self, step: Step) -> None:
         """Start to judge a step that was just applied."""
@@ -52,10 +52,10 @@ class Referee:
         if self._step.interrupted_after_s is not None:
             return round(now - deadlines.began_at, 2) >= self._step.interrupted_after_s
         if self._result.failures:
-            self._gives_up_at = min(self._gives_up_at, now + AFTER_FAILURE_S)
+            self._stops_at = min(self._stops_at, now + AFTER_FAILURE_S)
         end = max(deadlines.earliest_end, routes.correct_since + deadlines.watch_s)
         is_settled = now >= end and routes.is_correct and not self.members.is_waiting
-        if is_settled or now >= self._gives_up_at:
+        if is_settled or now >= self._stops_at:
             self._finish()
             return True
         return False

@@ -136,7 +136,7 @@ class Policies:
     # Policies that judge
 
     def may_deny(self, request: AdmissionRequest) -> bool:
-        """Whether a policy judges the request; no expression is run to tell."""
+        """Return whether a policy validates the request, without running an expression."""
         return any(self._bound(_VALIDATING, request))
 
     def validate(self, request: AdmissionRequest) -> None:
@@ -169,7 +169,7 @@ class Policies:
     # Policies that change objects
 
     def may_change(self, request: AdmissionRequest) -> bool:
-        """Whether a policy may change the request's object; no expression is run to tell."""
+        """Return whether a policy may change the object, without running an expression."""
         return any(self._bound(_MUTATING, request))
 
     def mutate(self, request: AdmissionRequest, round_: Reinvocation) -> AdmissionRequest:
@@ -209,7 +209,7 @@ class Policies:
         request: AdmissionRequest,
         round_: Reinvocation,
     ) -> tuple[AdmissionRequest, list[str]]:
-        """Apply the mutations of a policy with one object of parameters; what failed is told."""
+        """Apply the mutations of a policy with one object of parameters; report what failed."""
         policy, binding, version = bound
         names = {**self._context.names(request, version, ""), "params": parameters}
         try:

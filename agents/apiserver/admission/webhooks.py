@@ -60,7 +60,7 @@ class Webhooks:
         self._workers = workers
 
     async def _concerned(self, hook: Object, request: AdmissionRequest) -> _Call | None:
-        """Whether to ask a webhook; StatusError if that cannot be told."""
+        """Return whether to call a webhook; raise StatusError if that is undecidable."""
         if request.resource.group == METALLB and _is_metallbs(hook):
             return None
         versions = self._context.versions(request)
@@ -151,7 +151,7 @@ class Webhooks:
         return request._replace(obj=new), new != request.obj
 
     async def validate(self, configurations: Iterable[Object], request: AdmissionRequest) -> None:
-        """Ask all validating webhooks at once; StatusError if one refuses."""
+        """Call all validating webhooks concurrently; raise StatusError on a rejection."""
         calls = [await self._concerned(hook, request) for _, hook in _hooks(configurations)]
         pending = [self._invoke(call, request, mutates=False) for call in calls if call is not None]
         results: list[Any] = await asyncio.gather(*pending, return_exceptions=True)

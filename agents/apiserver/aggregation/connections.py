@@ -55,7 +55,7 @@ class ServiceNetwork:
         ssl: ssl_module.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> tuple[asyncio.Transport, P]:
-        """As asyncio's; ConnectionError with the reason if nobody can be reached."""
+        """As asyncio's; ConnectionError with the reason if no endpoint is reachable."""
         name, namespace, _ = host.split(".")
         service = self._nodes.peek("services", namespace, name)
         if service is None:

@@ -62,7 +62,7 @@ class Remote:
         self.port = int(self.spec["service"].get("port") or HTTPS_PORT)
         self.served = groups.served_elsewhere(obj)
         self.is_available = condition(obj).get("status") == "True"
-        # What it said last about its resources, and its OpenAPI document, if somebody has asked.
+        # Its last report of its resources, and its OpenAPI document if a client has requested that.
         self.resources: list[Object] = []
         self.openapi: bytes | None = None
         self.backoff = Backoff(RETRY)
@@ -122,7 +122,7 @@ class Aggregation:
         return [*self._remotes.values()]
 
     def find(self, group: str, version: str) -> Remote | None:
-        """Who else serves a group and version; None if this server does, or nobody."""
+        """Return the extension server of a group and version, or None if it has none."""
         return self._remotes.get(f"{version}.{group}") if self._remotes else None
 
     def owner_of(self, path: list[str]) -> Remote | None:
@@ -248,7 +248,7 @@ class Aggregation:
         return again_s
 
     async def _probe(self, remote: Remote, service: Object) -> tuple[Object, float]:
-        """Have the server tell its resources: the condition, and when to ask again."""
+        """Query the server's resources; return the condition, and when to query again."""
         host = dig(service, "spec", "clusterIP") or dig(service, "spec", "externalName")
         url = f"https://{join_host_port(str(host), remote.port)}{remote.path}"
         try:

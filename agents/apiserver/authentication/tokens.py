@@ -167,19 +167,19 @@ class ServiceAccountTokens:
             return None
         private = claims["kubernetes.io"]
         namespace, owner = private["namespace"], private["serviceaccount"]
-        if not self._lives("serviceaccounts", namespace, owner):
+        if not self._exists("serviceaccounts", namespace, owner):
             return None
         for kind, plural in _BINDABLE.items():
             bound = private.get(kind.lower())
             place = "" if kind == "Node" else namespace
-            if bound is not None and not self._lives(plural, place, bound):
+            if bound is not None and not self._exists(plural, place, bound):
                 return None
         return UserInfo(
             f"system:serviceaccount:{namespace}:{owner['name']}",
             ("system:serviceaccounts", f"system:serviceaccounts:{namespace}"),
         )
 
-    def _lives(self, plural: str, namespace: str, reference: Object) -> bool:
+    def _exists(self, plural: str, namespace: str, reference: Object) -> bool:
         found = self._peek(plural, namespace, reference["name"])
         return found is not None and dig(found, "metadata", "uid") == reference["uid"]
 

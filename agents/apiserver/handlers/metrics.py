@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 
 # An answer of a kubelet is used again for so long: its numbers are means of more than that.
 FRESH_S: Final = 2.0
-# Kubelets asked at once, and the time that each has (metrics-server's --kubelet-request-timeout).
+# Kubelets queried concurrently, and the time that each has (metrics-server's
+# --kubelet-request-timeout).
 MAX_REQUESTS: Final = 32
 TIMEOUT_S: Final = 10.0
 

@@ -205,7 +205,7 @@ async def eviction(rest: Rest, call: Call) -> web.StreamResponse:
     options = delete_options(wanted.get("deleteOptions"))
     dry = bodies.dry_run(call.query) or options.dry_run
     request_info = await rest.admit_subresource(call, "CREATE", wanted)
-    # The deletion that follows is a request of its own.
+    # The deletion that follows is a separate request.
     request_info = None if request_info is None else request_info._replace(subresource="")
     await evict(
         rest.objects, call.namespace, call.name, options._replace(dry_run=dry), request_info

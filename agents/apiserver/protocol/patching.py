@@ -68,7 +68,7 @@ def json_patch(patch: Any, old: Object) -> Object:
     try:
         out = jsonpatches.apply(patch, old)
     except jsonpatches.PatchError as error:
-        # Clients are not told why, as upstream.
+        # Clients do not get the reason, as upstream.
         text = "the server rejected our request due to an error in our request"
         raise StatusError(422, "Invalid", text, {}) from error
     if not isinstance(out, dict):

@@ -206,7 +206,7 @@ def _texts(value: Any) -> list[str]:
 
 
 async def next_chunk(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:
-    """More of an answer that is passed on; None at its end or when nobody reads it any more."""
+    """Return more of a relayed response; None at its end or when the client has left."""
     while True:
         try:
             async with asyncio.timeout(WATCH_LIVENESS_S):

@@ -34,7 +34,7 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 _CHANNELS: Final = {
     "stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, "resize": RESIZE,
 }  # fmt: skip
-# One message of a remote command; clients write at most 32 KiB at once.
+# One message of a remote command; clients write at most 32 KiB at a time.
 MAX_MESSAGE_BYTES: Final = 1024 * 1024
 # kubectl before 1.34 reads messages while it still makes its streams, and discards what comes for
 # one that it has not made yet.  No container runtime starts a command faster than this.

@@ -1,4 +1,4 @@
-"""Creates the default roles and bindings, and mends them at each start.
+"""Creates the default roles and bindings, and repairs them at each start.
 
 As upstream's start hook does: what is missing is added, what users added stays, and objects without
 the annotation that allows it are left alone.
@@ -14,7 +14,7 @@ from podwire.agents.apiserver.rbac.core.defaults import (
     bindings_of_kube_system,
     cluster_role_bindings,
     cluster_roles,
-    mended,
+    repaired,
     roles_of_kube_system,
 )
 from podwire.emulator.kube.apimachinery.kinds.rbac.clusterrole import KIND as CLUSTER_ROLE
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 async def create_defaults(
     objects: Objects, accounts: Mapping[str, Sequence[Mapping[str, Any]]]
 ) -> None:
-    """Create or mend all of them, and a role for each of ``accounts``.
+    """Create or repair all of them, and a role for each of ``accounts``.
 
     StatusError if etcd does not answer.
     """
@@ -61,5 +61,5 @@ async def _ensure(objects: Objects, resource: ResourceType, obj: Object) -> None
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
-    elif mended(found, obj) is not None:
-        await objects.modify(resource, namespace, name, lambda old: mended(old, obj) or old)
+    elif repaired(found, obj) is not None:
+        await objects.modify(resource, namespace, name, lambda old: repaired(old, obj) or old)

@@ -1,6 +1,6 @@
 """Tokens of the cluster's own programs, each of which names its user.
 
-Nodes come and go, so their tokens are not listed anywhere: whoever has the key can make and check
+Nodes come and go, so their tokens are not listed anywhere: any holder of the key can make and check
 them.
 """
 

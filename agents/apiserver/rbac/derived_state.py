@@ -24,7 +24,7 @@ def follow(
 
     def deliver(event: Event | None) -> None:
         if event is None:
-            return  # The cache is loaded anew, and notifies after that.
+            return  # The cache is loaded again, and notifies after that.
         if event.after is None:
             _drop(event.last.key)
         else:

@@ -95,7 +95,7 @@ class Gate:
         return decision.allowed, decision.reason
 
     def resource(self, resource: ResourceType, user: UserInfo) -> ResourceType:
-        """The resource as a user finds it: reviews tell the truth, and grants are checked."""
+        """The resource as a user finds it: reviews are accurate, and grants are checked."""
         strategy = resource.strategy
         if strategy.review is not None and resource.kind != "TokenReview":
             review = strategy._replace(review=lambda obj, _: self._review(obj, user))

@@ -139,7 +139,7 @@ async def keep(once: Callable[[], Awaitable[None]], log: logging.Logger) -> None
 
 
 async def _ensure(objects: Objects, wanted: Iterable[_Wanted]) -> None:
-    """Create or correct what is not as wanted: at once, since etcd's answers take longest."""
+    """Create or correct what is not as wanted; concurrently, since etcd takes longest."""
     await asyncio.gather(*(_write(objects, each) for each in wanted if not _exists(objects, each)))
 
 

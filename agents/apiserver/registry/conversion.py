@@ -61,7 +61,7 @@ class Converter:
         review = next((each for each in spoken if each in REVIEWS), REVIEWS[0])
         wanted = f"{definition['spec']['group']}/{version}"
         meta = definition["metadata"]
-        # A changed webhook is asked anew.
+        # A changed webhook is called again.
         place = (meta.get("uid"), meta.get("generation"), wanted)
 
         def key(obj: Object) -> tuple[Any, ...]:

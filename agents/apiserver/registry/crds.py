@@ -290,7 +290,7 @@ class Definitions:
         ]
 
     def sync(self, definitions: Iterable[Object]) -> None:
-        """Serve exactly the resources of these definitions, which nobody changes in place."""
+        """Serve exactly the resources of these definitions, which must not be changed in place."""
         by_name = {name_of(each): each for each in definitions} | self._built_in
         for name, default in self._defaults.items():
             by_name[name] = _replacement(default, by_name.get(name, default))

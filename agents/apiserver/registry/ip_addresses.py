@@ -65,8 +65,8 @@ class IpAddresses:
         with contextlib.suppress(StatusError):
             await self._cache.fresh()
             entries = self._cache.bucket(_DIRECTORY).entries
-            given_up = [entries[each] for each in had - has if each in entries]
-            await self._remove([each for each in given_up if self._is_leaked(each)])
+            released = [entries[each] for each in had - has if each in entries]
+            await self._remove([each for each in released if self._is_leaked(each)])
             await self._create(self._item(each, old) for each in has - had)
 
     async def repair(self, cidrs: Iterable[str]) -> None:

@@ -168,7 +168,7 @@ class ServiceAddresses:
     ) -> Reservation:
         """Allocate the values that ``new`` asks for or lacks, and set the missing ones.
 
-        ``is_taken`` tells of addresses that others than Services have.  ``dry_run`` takes the
+        ``is_taken`` reports the addresses of objects other than Services.  ``dry_run`` takes the
         warnings of a dry run.  Raises StatusError 422 or 500 with nothing taken.
         """
         taken = Reservation(self, dry_run)

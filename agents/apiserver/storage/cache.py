@@ -150,7 +150,7 @@ class Cache:
     """All buckets and the revision they have reached."""
 
     def __init__(self, store: Store, log: logging.Logger, roots: tuple[str, ...] = ()) -> None:
-        """``roots`` are key prefixes beside ``/registry/``, ending in a slash."""
+        """``roots`` are key prefixes in addition to ``/registry/``, ending in a slash."""
         self._store = store
         self._roots = tuple(root.encode() for root in roots)
         self._log = log
@@ -175,7 +175,7 @@ class Cache:
     async def run(self) -> None:
         """Keep the cache in step with etcd until cancelled.
 
-        An unexpected error ends it, and so the server: its next start reads everything anew.
+        An unexpected error ends it, and so the server: its next start reads everything again.
         """
         while True:
             try:
@@ -295,7 +295,7 @@ class Cache:
     ) -> Written:
         """Wait for a write of this server, whose object then need not be decoded.
 
-        ``obj`` has no resourceVersion.  It is shared from now on, and nobody may change it.
+        ``obj`` has no resourceVersion.  It is shared from now on, and must not be changed.
         """
         begun = self._begun[key] = (value, obj)
         try:

@@ -18,7 +18,7 @@ class Revisions:
         self._timer: asyncio.TimerHandle | None = None
 
     async def wait(self, revision: int) -> bool:
-        """Return whether ``reached`` tells of the revision in time."""
+        """Return whether ``reached`` reports the revision in time."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[bool] = loop.create_future()
         until = loop.time() + self._timeout_s
@@ -37,7 +37,7 @@ class Revisions:
                 future.set_result(True)
 
     def _expire(self) -> None:
-        """Tell those whose time is over, and come again for the next."""
+        """Wake the waiters whose time is over, and set a timer for the next one."""
         loop, self._timer = asyncio.get_running_loop(), None
         for future, (_, until) in self._waiting.items():
             if until > loop.time():

@@ -117,7 +117,7 @@ class DirectConfig:
 
 @dataclass(frozen=True, slots=True)
 class KernelConfig:
-    """``protocol kernel``: which routes are written to and learnt from the node's routing table.
+    """``protocol kernel``: which routes are written to and learned from the node's routing table.
 
     ``merge_paths`` is the largest number of next hops of a route, 0 for no ECMP.  With ``yields``
     it never replaces a route that someone else has added.

@@ -138,7 +138,7 @@ def split_nlri(afi: Afi, block: bytes) -> Sequence[bytes]:
     """Cut a block of prefixes into keys, host bits masked; NlriError if one is malformed.
 
     Senders pack prefixes of one length together, so the block is first tried as an array of equal
-    elements, which C code can cut, check and mask at once.
+    elements, which C code can cut, check and mask in bulk.
     """
     size = len(block)
     if not size:

@@ -3,7 +3,7 @@
 ``Speaker(SpeakerConfig, rng, now=, kernel=KernelPort, recover=)``.  The shell passes in what
 happened (``connected``, ``accepted``, ``receive_data``, ``connection_lost``, ``set_congested``,
 ``bfd_down``, ``kernel_changed``, ``handle_timer``, ``work``) and afterwards drains ``next_event``
-and ``data_to_send``; ``get_timer`` and ``has_work`` tell when to call again.  Commands are
+and ``data_to_send``; ``get_timer`` and ``has_work`` report when to call again.  Commands are
 ``configure``, ``disable``, ``enable``, ``restart``, ``reload``, ``shut_down`` and
 ``leave_for_restart``.  ``snapshot`` has its state for display.
 
@@ -86,7 +86,7 @@ class Speaker:
         self._final_output: dict[int, Connection] = {}
         self._schedule = PeerSchedule()
         self._removed_peers: list[Peer] = []
-        # Several messages may arrive at once; their consequences are processed once, in
+        # Several messages may arrive together; their consequences are processed once, in
         # ``data_to_send``.
         self._has_changes = False
         self._apply(config, now)
@@ -173,7 +173,7 @@ class Speaker:
 
     @property
     def recovering(self) -> bool:
-        """True while our own graceful restart goes on."""
+        """True while our own graceful restart is in progress."""
         return self.recovery_until is not None
 
     @property
@@ -229,7 +229,7 @@ class Speaker:
         self.emit(ProtocolLogged("", "Graceful restart done"))
         if self.local.kernel is not None:
             self.local.kernel.held = False
-            # Routes left from before the restart that nobody announces any more are removed now.
+            # Routes left from before the restart that no peer announces any more are removed now.
             self.local.scan_soon(self.now)
         for peer in self.peers.values():
             self.touch(peer)

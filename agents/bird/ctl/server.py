@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 # A command's length: BIRD's CLI_RX_BUF_SIZE.
 MAX_COMMAND: Final = 4096
-# Connections at once.  BIRD has no limit; a person has three, calico-node two a probe.
+# Concurrent connections.  BIRD has no limit; a person has three, calico-node two a probe.
 MAX_SESSIONS: Final = 64
 # Octets of a reply made before waiting for the client: some 200 routes, 2 ms of work.
 CHUNK: Final = 16 * 1024
@@ -184,7 +184,8 @@ class BirdControl:
                 await writer.drain()
                 if writer.is_closing():
                     return
-                # drain returns at once while the socket accepts everything; let other tasks run.
+                # drain returns immediately while the socket accepts everything; let other tasks
+                # run.
                 await asyncio.sleep(0)
         writer.write("".join(chunk).encode())
         await writer.drain()

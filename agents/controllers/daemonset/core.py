@@ -52,7 +52,7 @@ class DaemonPlan(NamedTuple):
     create_on: tuple[str, ...]
     delete: tuple[Object, ...]
     failed: tuple[Object, ...]
-    """Those of ``delete`` that had failed: an event says so."""
+    """Those of ``delete`` that had failed: an event reports them."""
 
 
 def daemon_tolerations(spec: Mapping[str, Any]) -> list[Object]:

@@ -194,7 +194,7 @@ def plan_item(item: Item, graph: OwnerGraph, exists: Mapping[str, bool]) -> Plan
     if waiting and dependents:
         policy = "Foreground"
         if any(one.waits_for_dependents for one in dependents):
-            # In a circle of owners each would wait for the next one.
+            # In a cycle of owners each would wait for the next one.
             first = [_unblock_owners(item)]
     if ORPHAN in item.finalizers:
         policy = "Orphan"

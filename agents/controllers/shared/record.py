@@ -29,7 +29,7 @@ class ControllerRecord(NamedTuple):
     informers: tuple[Resource | Selected, ...]
     """The kinds it follows; ``ControllerContext.informer`` gives these and no others."""
     workers: int = 1
-    """Keys of each of its queues in work at once (upstream's ``--concurrent-…-syncs``)."""
+    """The number of concurrent workers of each queue (upstream's ``--concurrent-…-syncs``)."""
     events: tuple[str, ...] = ()
     """The reasons of the events it writes."""
     event_source: str = ""

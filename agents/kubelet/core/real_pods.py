@@ -59,7 +59,7 @@ def groups_of(spec: ContainerSpec) -> list[int]:
 
 
 def capabilities_of(spec: ContainerSpec) -> list[int]:
-    """What root of the container may; raises ContainerConfigError for what Linux does not have."""
+    """Return the container's capabilities; raise ContainerConfigError for an unknown one."""
     requested = spec.security.get("capabilities") or {}
     if spec.security.get("privileged"):
         requested = {"add": [ALL]}

@@ -48,7 +48,7 @@ class VolumeFiles(NamedTuple):
     """Where a persistent volume is on the node's disk; "" for others."""
     mode: int = DEFAULT_MODE
     modes: tuple[tuple[str, int], ...] = ()
-    """Of files that have permissions of their own."""
+    """Of files that have individual permissions."""
     in_memory: bool = False
     host_path: str = ""
     host_type: str = ""

@@ -152,13 +152,13 @@ class RouterConfigs:
         router, other = self._router, port.machine
         is_internal = other.asn == router.asn
         # The two ToRs of a rack reach each other's links through the spines (allowas-in).
-        has_twin = router.role == "tor" and self._routers_in_as > 1
+        has_partner = router.role == "tor" and self._routers_in_as > 1
         channel = ChannelConfig(
             export_filter=Filter((self._hide_management, Accept()), "to_routers")
         )
         if is_internal:
             channel = replace(channel, import_filter=self._count_hops(), next_hop=NextHopRule.SELF)
-        elif has_twin:
+        elif has_partner:
             detour = If(PathContains(router.asn), (Set(Attr.PREFERENCE, DETOUR_PREFERENCE),))
             channel = replace(channel, import_filter=Filter((detour, Accept()), "from_spines"))
         return BgpConfig(
@@ -170,7 +170,7 @@ class RouterConfigs:
             description=other.name,
             multihop=0,
             rr_client=is_internal,
-            allow_local_as=int(has_twin),
+            allow_local_as=int(has_partner),
             timers=TIMERS,
             ipv4=channel if self._version == 4 else None,
             ipv6=channel if self._version == 6 else None,

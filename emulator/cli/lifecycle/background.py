@@ -30,7 +30,7 @@ STDOUT: Final = 1
 STDERR: Final = 2
 
 
-def give_up(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
+def abort_start(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
     """Leave the directory as it was: nothing has been started."""
     if retention.is_resumed:
         directory.leave()
@@ -60,7 +60,7 @@ def run_detached(
     try:
         pid = fork()
     except PodwireError:
-        give_up(directory, retention)
+        abort_start(directory, retention)
         raise
     if pid == 0:
         ours.close()

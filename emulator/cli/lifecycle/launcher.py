@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from podwire.emulator.base.commands import Command, in_terminal
 from podwire.emulator.base.imports import importing
 from podwire.emulator.base.open_files import check_limit
-from podwire.emulator.cli.lifecycle.background import STDERR, give_up, run_detached
+from podwire.emulator.cli.lifecycle.background import STDERR, abort_start, run_detached
 from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
@@ -144,7 +144,7 @@ def run_cluster(
         except BaseException:
             # An aborted start leaves no lock and no directory.
             if retention is not None:
-                give_up(directory, retention)
+                abort_start(directory, retention)
             raise
         code = run_plan(plan, directory, lifetime, retention, signals, started_at, after_up)
         if detach:

@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
     # The first process of a container ignores the signals that it does not handle.
     signal.signal(signal.SIGTERM, _exit_immediately)
     from podwire.emulator.cli.lifecycle import launcher
-    from podwire.emulator.cli.lifecycle.background import give_up
+    from podwire.emulator.cli.lifecycle.background import abort_start
     from podwire.emulator.cluster.multihost.member import application
     from podwire.emulator.cluster.state.directory import ClusterDirectory
     from podwire.emulator.cluster.state.retention import RetentionPolicy
@@ -108,7 +108,7 @@ def run(args: argparse.Namespace) -> int:
         if retention is None:
             application.release_directory(directory)
         else:
-            give_up(directory, retention)
+            abort_start(directory, retention)
         raise
     with recording:
         return launcher.run_plan(plan, directory, lifetime, retention, signals, started_at)

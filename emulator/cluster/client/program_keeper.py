@@ -196,7 +196,7 @@ class Keeper:
                 return message
 
     def _run_once(self) -> bool:
-        """Run the program when the kubelet says so; returns whether the cluster has ended it."""
+        """Run the program when the kubelet starts it; returns whether the cluster has ended it."""
         connection = self._connection
         connection.send(offer=True)
         start = self._expect("start")

@@ -202,7 +202,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     for entry in nodes:
         if entry["name"] == node:
             await check_node(entry, is_supervised=status["supervisor"] is not None)
-            # The supervisor tells the laptop about nodes that were added since its last command.
+            # The supervisor notifies the laptop of nodes that were added since its last command.
             if node != LAPTOP or entry not in status["clients"] or status["supervisor"] is None:
                 return str(entry["control"])
     if node == LAPTOP:

@@ -81,7 +81,7 @@ class RosterKeeper:
             async with self._changed:
                 self._changed.notify_all()
             await self._sync_interconnect()
-            await self._tell_nodes(before, plan)
+            await self._notify_nodes(before, plan)
             self._unstarted += added
             await self._store_and_start()
 
@@ -120,7 +120,7 @@ class RosterKeeper:
             async with asyncio.timeout(SYNC_TIMEOUT_S), InterconnectClient(socket) as interconnect:
                 await interconnect.sync(self.roster.revision)
 
-    async def _tell_nodes(self, before: ClusterPlan, plan: ClusterPlan) -> None:
+    async def _notify_nodes(self, before: ClusterPlan, plan: ClusterPlan) -> None:
         """Report what nodes learn neither from etcd nor from their network's own protocol."""
         if not plan.spec.network.discovers_nodes:
             return

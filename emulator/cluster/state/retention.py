@@ -142,7 +142,7 @@ class End(Enum):
     HANGUP = "the end of its terminal"
     LIFETIME = "its lifetime"
     # The caller that waited for its start has exited.
-    GIVEN_UP = "a start that was given up"
+    ABORTED = "a start that was given up"
     FAILURE = "a failure"
 
 

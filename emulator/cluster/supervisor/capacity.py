@@ -59,7 +59,7 @@ def find_capacity(root: Path = Path("/")) -> Capacity:
     processes = [] if allowed == resource.RLIM_INFINITY or os.getuid() == 0 else [allowed]
     for group in _control_groups(root):
         for limit in _numbers(group / "memory.max"):
-            # Not memory.current: the cache of files in it is given up when programs need room.
+            # Not memory.current: the cache of files in it is freed when programs need memory.
             stat = (line.split() for line in _lines(group / "memory.stat"))
             memory.append(limit - sum(int(size) for name, size in stat if name == "anon"))
         running = sum(_numbers(group / "pids.current"))

@@ -141,7 +141,7 @@ class Supervisor:
         """Start all components, call ``on_up``, wait for ``stop``, call ``on_down``, and stop them.
 
         Raises UsageError with a component's error if the cluster cannot start, PodwireError if it
-        failed later.  ``retention`` tells whether other machines must learn of the end.
+        failed later.  ``retention`` decides whether other machines must learn of the end.
         """
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)

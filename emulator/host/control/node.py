@@ -151,7 +151,7 @@ class NodeClient(TypedClient):
         return self._stream(NodeMethod.TRAFFIC, interval_s=float(interval_s))
 
     def changes(self, interval_s: float) -> AsyncGenerator[bool, None]:
-        """Yield True when ``inspect`` has news, and False as a heartbeat every ``interval_s``."""
+        """Yield True when ``inspect`` changes, and False as a heartbeat every ``interval_s``."""
         return self._stream(NodeMethod.CHANGES, interval_s=float(interval_s))
 
     def protocol(self, now: float, ignored: list[str]) -> AsyncGenerator[list[ProtocolEvent], None]:

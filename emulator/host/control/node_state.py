@@ -114,7 +114,7 @@ class Anomaly(TypedDict):
 
 
 class FilteredTraffic(TypedDict):
-    """Traffic that the firewall of a namespace would drop or reject, whoever the peer is."""
+    """Traffic that the firewall of a namespace would drop or reject, regardless of the peer."""
 
     # "ndp" is neighbor discovery.
     kind: str

@@ -15,7 +15,7 @@ FIRST_S: Final = 1.0
 # How long programs get between SIGHUP, as when a terminal is closed, and SIGKILL.
 GRACE_S: Final = 2.0
 # Then the kernel itself must be stuck: nothing more can be done.
-GIVE_UP_S: Final = 10.0
+KILL_TIMEOUT_S: Final = 10.0
 POLL_S: Final = 0.05
 
 
@@ -39,7 +39,7 @@ def end_programs(
         sleep(FIRST_S)
     began = clock()
     signalled: set[int] = set()
-    while (found := programs_in(namespaces)) and clock() < began + GIVE_UP_S:
+    while (found := programs_in(namespaces)) and clock() < began + KILL_TIMEOUT_S:
         is_overdue = clock() >= began + GRACE_S
         for pid in found:
             if is_overdue or pid not in signalled:

@@ -62,7 +62,7 @@ class ProgramEnd(NamedTuple):
 
 
 def without_proxies(env: Mapping[str, str], subcommand: str) -> dict[str, str]:
-    """Return an environment without the host's proxies, and tell the user about them."""
+    """Return an environment without the host's proxies, and report them to the user."""
     left_out = sorted(name for name in env if name.lower() in PROXIES)
     if left_out:
         print(

@@ -280,7 +280,7 @@ class Runner:
         return {}, []
 
     def _ended(self, descriptor: int) -> None:
-        """Tell the node of a program that has exited."""
+        """Notify the node of a program that has exited."""
         pid = next(pid for pid, each in self._programs.items() if each == descriptor)
         self._events.unregister(descriptor)
         del self._programs[pid]

@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     # Fields, and the descriptors that came with them.
     Response = tuple[dict[str, Any], list[int]]
 
-# The runner has no site-packages, which it does not need, so it is told where Podwire is.
+# The runner has no site-packages, which it does not need, so it is given Podwire's path.
 PROGRAM: Final = (
     "import sys; sys.path.append(sys.argv[1]); "
     "from podwire.emulator.host.linux.runner import main; main(int(sys.argv[2]))"
 )
 
-# Where to look for programs, and whose runner it is.  The rest may have passwords, which nobody
-# needs there.
+# Where to look for programs, and whose runner it is.  The rest may have passwords, which no other
+# process needs there.
 ENVIRONMENT: Final = ("PATH", "PODWIRE_HOME")
 # Requests that wait here while the runner is busy, plus about 200 that its socket holds.  Each
 # may have three descriptors, of which a process has 1024 or more.

@@ -32,7 +32,7 @@ def json_error(error: Exception) -> str:
     text, at = error.doc, error.pos
     if at >= len(text.rstrip()) or error.msg.startswith("Unterminated"):
         return "unexpected end of JSON input"
-    why = next((told for begin, told in _JSON_ERRORS if error.msg.startswith(begin)), "")
+    why = next((wording for begin, wording in _JSON_ERRORS if error.msg.startswith(begin)), "")
     if why == "in string escape code":
         at += 1
     if not why:  # a comma is missing

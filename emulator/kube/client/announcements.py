@@ -9,7 +9,7 @@ so the annotation ``podwire.dev/announcement`` has the same facts for programs, 
 
 Speakers and diagnosis read these facts with ``announcement_of``.  Users can copy annotations from
 one Service to another with a manifest, but not conditions.  An annotation therefore counts only
-beside the message whose checksum it has.
+together with the message whose checksum it has.
 
 See ``kube/metallb/roster.py`` for the failover.
 """

@@ -27,7 +27,7 @@ UPGRADED: Final = (
     f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n"
 ).encode()
 DONE: Final = b"+"
-# Then it goes the usual way.  A node is given up after 40 s without a heartbeat.
+# Then it goes the usual way.  A node is marked as failed after 40 s without a heartbeat.
 WAIT_S: Final = 5.0
 # Heartbeats that go the usual way after one that failed here: the server may not know this one.
 USUAL_AFTER_FAILURE: Final = 6

@@ -93,7 +93,7 @@ def endpoint_of(address: tuple[Any, ...]) -> Endpoint:
 
 
 class Pumps:
-    """The transports of a network that have news for their protocols.
+    """The transports of a network that have events for their protocols.
 
     One callback of the loop serves them all, and reads the CPU clock once for each program.
     """

@@ -27,7 +27,7 @@ MAX_DEPTH: Final = 3
 MIN_TOKEN: Final = 8
 # The bytes that a server may have sent since its full-size segment was planned.
 MAX_ADVANCE: Final = 16384
-# The direction of the packets whose flags tell it.
+# The direction of the packets whose flags show it.
 _DIRECTIONS: Final = {
     "S": "request",
     "S.": "reply",

@@ -223,7 +223,7 @@ class _ContainerNetwork(ChosenNetwork):
                 if not is_undone.is_set():
                     on_exit()
 
-        (await self._find()).beside(watch(), "exit")
+        (await self._find()).spawn(watch(), "exit")
         return is_undone.set
 
 
@@ -233,7 +233,7 @@ class _ContainerServer:
     def __init__(self, server: Any, container: Container) -> None:
         self.address = server.address
         self._server = server
-        self._living = container.beside(asyncio.Event().wait(), "server")
+        self._living = container.spawn(asyncio.Event().wait(), "server")
         self._living.add_done_callback(lambda _: server.close())
 
     def is_serving(self) -> bool:

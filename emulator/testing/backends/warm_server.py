@@ -37,7 +37,7 @@ from podwire.emulator.testing.backends.warm import MAX_REQUEST_BYTES
 
 # Those of the Corefile that a new cluster has.
 DNS_PLUGINS: Final = ("cache", "forward", "kubernetes", "loadbalance")
-# The command line, which is no part of this room: it is run as by ``python -m podwire``.
+# The command line, which is no part of this package: it is run as by ``python -m podwire``.
 PROGRAM: Final = "podwire.command"
 # In addition to the code of the control plane and of nodes.
 MODULES: Final = (

@@ -1,4 +1,4 @@
-"""``--podwire-replay``, and the part of a failure report that tells how to use it."""
+"""``--podwire-replay``, and the part of a failure report that explains how to use it."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
     roll_back(instance)
     for task in cancelled:
         if task.done() and not task.cancelled():
-            task.exception()  # the errors of a dead program concern nobody
+            task.exception()  # the errors of a dead program are irrelevant
     for task in left:
         task.cancel()  # the callback is held back, and keeps the task from being collected
         # Otherwise, closing the loop would wait for it forever.

@@ -175,9 +175,9 @@ class Threads:
                 worker.call_began = (began, time.monotonic())
 
     def _block_loop(self, condition: Callable[[], object], deadline: float) -> None:
-        give_up = time.monotonic() + STUCK_AFTER_S
+        stuck_at = time.monotonic() + STUCK_AFTER_S
         while not (condition() or self.is_past(deadline)):
-            if time.monotonic() > give_up:
+            if time.monotonic() > stuck_at:
                 raise StalledError(
                     f"a blocking call has stopped the event loop for {STUCK_AFTER_S:g} s of real "
                     "time: move it to a thread, for example with asyncio.to_thread"

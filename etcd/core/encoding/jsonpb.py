@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.etcd.core.encoding.gojson import Value
 
-    # The runtime in C has a descriptor class of its own, of the same shape.
+    # The runtime in C has a separate descriptor class, of the same shape.
     _Field = Any
 
 _BASE64 = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")

@@ -107,7 +107,7 @@ def parse(method: str, path: str, sources: Sequence[bytes], *, now_ns: int) -> R
         if not fields.first("ttl"):
             raise V2Error(errors.REFRESH_TTL_REQUIRED, "No TTL value set")
     if method in ("GET", "HEAD"):
-        # A quorum read goes through the log and returns at once.
+        # A quorum read goes through the log and returns immediately.
         if wait and not quorum:
             return Wait(path, recursive, stream, since)
         return Read(path, recursive, in_order, quorum and method == "GET")

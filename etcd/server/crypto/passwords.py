@@ -76,7 +76,7 @@ class PasswordChecks:
         self._pool: ThreadPoolExecutor | None = None
 
     def check(self, password: str, hashed: bytes, callback: Callable[[bool], None]) -> None:
-        """Call ``callback`` with whether they match, at once or later.
+        """Call ``callback`` with whether they match, immediately or later.
 
         Raises EtcdError if too many passwords are waiting.
         """

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-# Later than the cluster's CA (emulator/cluster/state/authority.py): whoever trusts the old
+# Later than the cluster's CA (emulator/cluster/state/authority.py): a client that trusts the old
 # certificate does not trust the new one.  A server seldom runs for longer than this.
 RENEW_BEFORE: Final = datetime.timedelta(days=90)
 
@@ -36,8 +36,8 @@ RENEW_BEFORE: Final = datetime.timedelta(days=90)
 def self_signed(directory: Path, hosts: Iterable[str], now_s: float) -> tuple[Path, Path]:
     """Return the PEM files (certificate, key) in a directory.
 
-    Missing ones are created; the certificate is made anew if it lacks one of ``hosts`` or expires
-    soon.  ``now_s`` is Unix time.  Raises OSError when the directory cannot be written.
+    Missing ones are created; the certificate is created again if it lacks one of ``hosts`` or
+    expires soon.  ``now_s`` is Unix time.  Raises OSError when the directory cannot be written.
     """
     cert_file, key_file = directory / "cert.pem", directory / "key.pem"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -70,7 +70,7 @@ def _configuration(value: Any, budget: Budget) -> Object:
 
 
 def _operations(value: Any, budget: Budget) -> list[Object]:
-    """The operations of a patch; each value is an object of its own."""
+    """The operations of a patch; each value is a separate object."""
     out: list[Object] = []
     for each in value if type(value) is list else [value]:
         if not isinstance(each, Struct) or each.cel_type != PATCH:

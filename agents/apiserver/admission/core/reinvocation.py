@@ -26,7 +26,7 @@ class Reinvocation:
 
     @property
     def wants_repeat(self) -> bool:
-        """Whether somebody would be asked again, now or after a further change."""
+        """Whether a plugin would be called again, now or after a further change."""
         return bool(self._due or self._invoked)
 
     def begin(self, obj: Object | None) -> None:
@@ -35,11 +35,11 @@ class Reinvocation:
             self.note_change()
 
     def is_due(self, key: Hashable) -> bool:
-        """Whether to ask: everybody at first, then those who want to see later changes."""
+        """Whether to call a plugin: all at first, then those that want to see later changes."""
         return not self._is_repeat or key in self._due
 
     def mark_invoked(self, key: Hashable) -> None:
-        """Somebody who wants to see later changes was asked."""
+        """Record that a plugin which wants to see later changes was called."""
         self._invoked.add(key)
 
     def note_change(self) -> None:
@@ -48,6 +48,6 @@ class Reinvocation:
         self._invoked.clear()
 
     def end(self, obj: Object | None) -> None:
-        """The object goes on to others."""
+        """Record that the object is passed to other plugins."""
         self._is_repeat = True
         self._left = obj

@@ -41,12 +41,12 @@ class AdmissionRequest(NamedTuple):
 
     @property
     def is_exempt(self) -> bool:
-        """Webhooks and policies cannot keep anybody from changing them."""
+        """Webhooks and policies cannot prevent changes to them."""
         return self.resource.group == GROUP
 
 
 class AdmissionContext(Protocol):
-    """What webhooks and policies need to know beside a request."""
+    """What webhooks and policies need to know in addition to a request."""
 
     def versions(self, request: AdmissionRequest) -> list[str]:
         """In which the resource is served."""

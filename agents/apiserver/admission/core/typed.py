@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Types(NamedTuple):
-    """All types, and the name of the object's own; "" if nobody knows it."""
+    """All types, and the name of the object's own; "" if it is unknown."""
 
     shapes: Shapes
     name: str

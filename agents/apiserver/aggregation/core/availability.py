@@ -1,4 +1,4 @@
-"""Whether a Service can serve a group, as far as its objects tell; and in which words.
+"""Whether a Service can serve a group, according to its objects, and the message.
 
 Source: k8s.io/kube-aggregator pkg/controllers/status/remote.
 """
@@ -25,7 +25,7 @@ def passed() -> Object:
 
 
 def failed_discovery(url: str, why: str) -> Object:
-    """The condition of a group whose server does not tell what it serves."""
+    """The condition of a group whose server does not report what it serves."""
     message = f"failing or missing response from {url}: {why}"
     return _unavailable("FailedDiscoveryCheck", message)
 
@@ -33,7 +33,7 @@ def failed_discovery(url: str, why: str) -> Object:
 def objection(
     reference: Object, port: int, service: Object | None, endpoints: Object | None
 ) -> Object | None:
-    """The condition of a group that nobody can serve; None if the server is worth asking.
+    """The condition of a group that no server can serve; None if the server is worth asking.
 
     ``reference`` is the APIService's ``spec.service``.
     """

@@ -42,8 +42,8 @@ GROUP_PRIORITIES: Final = {
     "metallb.io": 900,
     "metrics.k8s.io": 100,
 }
-# Groups of this server without an APIService.  Nobody else can serve the aggregator's own; that of
-# metrics comes with metrics-server, whose chart would not install over another one.  MetalLB's
+# Groups of this server without an APIService.  No other server can serve the aggregator's own; that
+# of metrics comes with metrics-server, whose chart would not install over another one.  MetalLB's
 # and Gateway API's groups leave no trace in a cluster that does not use them.
 UNREGISTERED: Final = frozenset(
     {KIND.group, "metrics.k8s.io", "metallb.io", "gateway.networking.k8s.io"}
@@ -53,7 +53,7 @@ CUSTOM_VERSION_PRIORITY: Final = 100
 # Versions of Kubernetes' own groups by their stage, and the two that differ.
 _STAGES: Final = {"": 15, "beta": 9, "alpha": 1}
 _VERSION_PRIORITIES: Final = {("", "v1"): 1, ("autoscaling", "v2"): 30}
-# By this label clients tell the server's own APIServices from others.
+# By this label clients distinguish the server's own APIServices from others.
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 _VERSION: Final = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
 
@@ -91,7 +91,7 @@ def served_elsewhere(service: Object) -> Served:
 def in_order(served: Iterable[Served]) -> dict[str, list[str]]:
     """Group → its versions, both as discovery lists them."""
     out: dict[str, list[Served]] = {}
-    # The aggregator's own group comes first, so that nobody can take its names.
+    # The aggregator's own group comes first, so that no other group can take its names.
     for each in sorted(served, key=lambda s: (s.group != KIND.group, -s.group_priority, s.name)):
         out.setdefault(each.group, []).append(each)
     return {

@@ -1,7 +1,7 @@
 """The headers by which an extension server learns who has asked.
 
-It believes them from whoever shows the front proxy's certificate; the ConfigMap
-``extension-apiserver-authentication`` tells it so.
+It trusts them from any client that shows the front proxy's certificate; the ConfigMap
+``extension-apiserver-authentication`` configures that.
 Source: k8s.io/client-go transport/round_trippers.go, k8s.io/apiserver pkg/authentication.
 """
 
@@ -22,7 +22,7 @@ GROUP: Final = "X-Remote-Group"
 EXTRA: Final = "X-Remote-Extra-"
 CONFIG_MAP: Final = "extension-apiserver-authentication"
 CLIENT_NAME: Final = "front-proxy-client"
-# Who asks on behalf of nobody.
+# The prefixes of the headers that name a user.
 _OF_USERS: Final = ("x-remote-", "impersonate-")
 _PROTOCOLS: Final = "sec-websocket-protocol"
 _TOKEN: Final = "base64url.bearer.authorization.k8s.io."
@@ -31,7 +31,7 @@ _LEGAL: Final = frozenset((string.ascii_letters + string.digits + "!#$&'*+-.^_`|
 
 
 def user_headers(user: UserInfo) -> list[tuple[str, str]]:
-    """The headers that tell of a user."""
+    """The headers that identify a user."""
     found = [(USER, user.name), *((GROUP, group) for group in user.groups)]
     for key, values in user.extra:
         found += [(EXTRA + _escaped(key), value) for value in values]

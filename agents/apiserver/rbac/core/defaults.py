@@ -238,7 +238,7 @@ _SYSTEM: Final = {
             on("get list watch update patch", "persistentvolumeclaims"),
         )
     ),
-    # The page at /ui shows everybody what he may see.
+    # The page at /ui shows each user what that user may see.
     "podwire:dashboard": _Role((urls("/ui /ui/*"),)),
     # What kubeadm and a distribution install: cluster DNS, the default StorageClass, and for the
     # first Ingress or Gateway its proxy, which gets no rights that are not here.
@@ -353,7 +353,7 @@ def bindings_of_kube_system() -> list[Object]:
     return [binding | {"roleRef": role, "subjects": subjects}]
 
 
-def mended(obj: Object, default: Object) -> Object | None:
+def repaired(obj: Object, default: Object) -> Object | None:
     """An object with what its default has and it lacks; None if there is nothing to do."""
     if dig(obj, "metadata", "annotations", AUTOUPDATE) != "true" or "aggregationRule" in default:
         return None

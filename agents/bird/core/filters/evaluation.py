@@ -84,7 +84,7 @@ _COMPARISONS: Final[dict[str, Callable[[object, object], bool]]] = {
 
 
 class FilterContext(NamedTuple):
-    """What a filter can test of a route beside its network and attributes."""
+    """What a filter can test of a route apart from its network and attributes."""
 
     source: Source
     ifname: str = ""
@@ -126,7 +126,7 @@ class Branch:
         self._no: FilterVerdict | Branch | None = None
 
     def step(self, net: Net) -> FilterVerdict | Branch:
-        """Go on for one network."""
+        """Finish the evaluation for one network."""
         if _of_net(self._condition, net):
             if self._yes is None:
                 self._yes = _run(self._then, self._attrs, self._context, self._fresh)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 # The name of the kernel's routing protocol number 12.
 PROTOCOL: Final = "bird"
-# Routes of these kernel protocols are not learnt: the direct protocol has them, or they are ours.
+# Routes of these kernel protocols are not learned: the direct protocol has them, or they are ours.
 _NOT_ALIEN: Final = frozenset({"kernel", PROTOCOL})
 # Networks that one call of ``work`` writes into the kernel.
 SYNC_SLICE: Final = 1000
@@ -191,7 +191,7 @@ class KernelProtocol:
         if have == wanted:
             return
         stats.exp_updates_accepted += 1
-        # A route that somebody else deleted is restored without a trace line.
+        # A route that another program deleted is restored without a trace line.
         if self.trace is not None and (have is not None or not self.trace.was_exported(key)):
             best = self._table.paths(key)[0]
             self.trace.announced((key,), best, several=len(wanted.nexthops) > 1)
@@ -203,7 +203,7 @@ class KernelProtocol:
         else:
             self.installed[key] = wanted
             if have is not None and have.metric != wanted.metric:
-                # The kernel keeps routes of different metrics beside each other.
+                # The kernel keeps routes of different metrics side by side.
                 self._remove(key, have)
 
     def _remove(self, key: bytes, route: KernelRoute) -> None:

@@ -166,7 +166,7 @@ class LocalProtocols:
             self.kernel.scan(self.interfaces, now)
 
     def _trace_scan(self, before: Sequence[Interface]) -> None:
-        """Tell the listeners how the interfaces changed."""
+        """Report the changes of the interfaces to the listeners."""
         device = self._traces.get(self._device)
         if device is not None:
             device.event("Scanning interfaces")
@@ -174,7 +174,7 @@ class LocalProtocols:
             self.trace_interfaces(name, before)
 
     def trace_interfaces(self, name: str, before: Sequence[Interface] = ()) -> None:
-        """Tell a protocol's listener how the interfaces differ from ``before``."""
+        """Report to a protocol's listener how the interfaces differ from ``before``."""
         trace = self._traces.get(name)
         if trace is None or name == self._device:
             return
@@ -208,7 +208,7 @@ class LocalProtocols:
         return any(each.running for each in self.interfaces if each.name == name)
 
     def scan_soon(self, now: float) -> None:
-        """Scan at once instead of after the interval."""
+        """Scan immediately instead of after the interval."""
         if self._port is not None:
             self.scan_at = now
             self._scanned_generation = None

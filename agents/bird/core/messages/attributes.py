@@ -31,7 +31,7 @@ DEFAULT_LOCAL_PREF: Final = 100
 
 
 class Attrs(NamedTuple):
-    """Everything a route carries beside its network; absent attributes are None or empty.
+    """Everything a route carries apart from its network; absent attributes are None or empty.
 
     ``origin`` is None for routes that no BGP session or export filter touched.  ``next_hop`` is 4,
     16 or 32 octets, ``aggregator`` 8 (AS, address), ``unknown`` (flags, type, value) of optional

@@ -234,14 +234,15 @@ class BfdSession:
         if new is BfdState.UP:
             wanted = round(self.options.min_tx_s * _MICRO)
         if wanted != self._desired_us:
-            # Both changes take effect at once: the shorter interval when a session comes up, the
-            # longer one when it goes down.  Only a longer one while it stays up would have to wait.
+            # Both changes take effect immediately: the shorter interval when a session comes up,
+            # the longer one when it goes down.  Only a longer one while it stays up would have to
+            # wait.
             self._polling = new is BfdState.UP
             self._desired_us = wanted
         if new is BfdState.DOWN:
             self._expires_at = None
             self.remote_discriminator = 0
-        # Tell the neighbour at once.
+        # Notify the neighbour immediately.
         self._send(now)
 
     def _schedule(self, now: float) -> None:

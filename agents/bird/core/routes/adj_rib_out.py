@@ -80,7 +80,7 @@ class BgpExporter:
     def set_trace(self, trace: Trace | None) -> None:
         """Set the listener for what happens from now on, None for none."""
         self.count_skipped()
-        # A listener is also told of refused routes.
+        # A listener is also notified of rejected routes.
         self.skips_nonclients = self._may_skip and trace is None
         self.trace = None
         if trace is not None:

@@ -235,7 +235,7 @@ class Channel:
         keys: Sequence[bytes],
         known: Callable[[int, bytes], bool],
     ) -> frozenset[bytes]:
-        """The prefixes beyond a limit; ``known`` tells which are counted in ``have`` already."""
+        """The prefixes beyond a limit; ``known`` reports which are counted in ``have`` already."""
         if have + len(keys) <= limit.count:
             return frozenset()
         new = [key for key in dict.fromkeys(keys) if not known(path_id, key)]

@@ -161,7 +161,7 @@ class Table:
             if not inside and channel.source is Source.BGP:
                 self.exportable_bgp += channel.routes - had
             if inside:
-                # In a full mesh nearly every change is announced to nobody else: counting it once
+                # In a full mesh nearly every change is announced to no other peer: counting it once
                 # for all exporters saves a mesh of n nodes a cost of n³.
                 if path is None:
                     self.nonclient_withdraws += len(changed)

@@ -308,7 +308,7 @@ class Connection:
         self.timers.retry_at = now + self._jitter(self._owner.config.timers.connect_retry_s)
         self._owner.dial(self)
 
-    def _give_up(self, now: float, _: object) -> None:
+    def _abandon_connect(self, now: float, _: object) -> None:
         self._finish(ConnectionEnd.LOST, None, "", now)
 
     def _send_open(self, now: float, _: object) -> None:
@@ -411,7 +411,7 @@ _ACTIONS: Final[dict[Action, Callable[[Connection, float, object], None]]] = {
     Action.SEND_OPEN: Connection._send_open,
     Action.STOP: Connection._stop,
     Action.LOST: Connection._lost,
-    Action.GIVE_UP: Connection._give_up,
+    Action.ABANDON_CONNECT: Connection._abandon_connect,
     Action.ACCEPT_OPEN: Connection._accept_open,
     Action.NOTIFIED: Connection._notified,
     Action.HOLD_EXPIRED: Connection._hold_expired,

@@ -152,7 +152,7 @@ class Connections:
         for connection in self.all():
             last_message = notification
             if connection.negotiated is not None and connection.negotiated.notification_restart:
-                # With RFC 8538 only a hard reset makes the peer drop our routes at once.
+                # With RFC 8538 only a hard reset makes the peer drop our routes immediately.
                 data = bytes(notification[:2]) + notification.data
                 last_message = Notification(CEASE, CEASE_HARD_RESET, data)
             connection.stop(last_message, now=now)
@@ -259,7 +259,7 @@ class Connections:
     def message_passed(
         self, connection: Connection, kind: int, body: bytes, received: bool
     ) -> None:
-        """Pass a message to the tap, tell the listener."""
+        """Pass a message to the tap, and notify the listener."""
         if self.trace is not None:
             self.trace.message(kind, body, received=received)
         tap = self._speaker.tap

@@ -75,7 +75,7 @@ class Action(enum.Enum):
     SEND_OPEN = "send open"
     STOP = "stop"
     LOST = "lost"
-    GIVE_UP = "give up"
+    ABANDON_CONNECT = "abandon connect"
     ACCEPT_OPEN = "accept open"
     NOTIFIED = "notified"
     HOLD_EXPIRED = "hold expired"
@@ -95,7 +95,7 @@ TRANSITIONS: Final[dict[tuple[State, Input], tuple[Action, State]]] = {
     (State.ACTIVE, Input.MANUAL_STOP): (Action.STOP, State.IDLE),
     (State.CONNECT, Input.TCP_CONNECTION_CONFIRMED): (Action.SEND_OPEN, State.OPEN_SENT),
     (State.CONNECT, Input.TCP_CONNECTION_FAILS): (Action.LOST, State.IDLE),
-    (State.CONNECT, Input.CONNECT_RETRY_TIMER_EXPIRES): (Action.GIVE_UP, State.IDLE),
+    (State.CONNECT, Input.CONNECT_RETRY_TIMER_EXPIRES): (Action.ABANDON_CONNECT, State.IDLE),
     (State.CONNECT, Input.MANUAL_STOP): (Action.STOP, State.IDLE),
     (State.OPEN_SENT, Input.BGP_OPEN): (Action.ACCEPT_OPEN, State.OPEN_CONFIRM),
     (State.OPEN_SENT, Input.NOTIF_MSG): (Action.NOTIFIED, State.IDLE),

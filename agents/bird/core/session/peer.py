@@ -366,7 +366,7 @@ class Peer:
         is_session = connection is self.session
         if cause is ConnectionEnd.LOST:
             if state is State.CONNECT and not reason:
-                # Connect retry: close and dial again at once.
+                # Connect retry: close and dial again immediately.
                 if self.proto_state is ProtoState.START:
                     self.connections.start(None, now)
                 return

@@ -25,7 +25,7 @@ class SpeakerInterface(Protocol):
 
     @property
     def recovering(self) -> bool:
-        """True while the speaker's own graceful restart goes on."""
+        """True while the speaker's own graceful restart is in progress."""
 
     @property
     def preserved(self) -> tuple[Afi, ...]:

@@ -51,7 +51,7 @@ SYMBOL_KINDS: Final = {
 
 
 class MemoryUse(NamedTuple):
-    """Octets of one part: what is in use, and what is held beside."""
+    """Octets of one part: what is in use, and the overhead."""
 
     name: str
     effective: int

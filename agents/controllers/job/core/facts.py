@@ -90,8 +90,8 @@ class Facts:
         self.succeeded_indexes = self._indexes("completedIndexes").union(map(self.index, done))
         self.succeeded = len(self.succeeded_indexes)
         if self.per_index:
-            given_up = {self.index(pod) for pod in valid if index_has_failed(self.spec, pod)}
-            self.failed_indexes = self._indexes("failedIndexes") | given_up
+            newly_failed = {self.index(pod) for pod in valid if index_has_failed(self.spec, pod)}
+            self.failed_indexes = self._indexes("failedIndexes") | newly_failed
             self.failed_indexes -= self.succeeded_indexes
             over = {*self.succeeded_indexes, *self.failed_indexes, *map(self.index, self.active)}
             self.replaceable = to_be_replaced(self.spec, self.tracked, over)

@@ -85,7 +85,7 @@ def failures_of(pod: Mapping[str, Any]) -> int:
 
 
 def index_has_failed(spec: Mapping[str, Any], pod: Mapping[str, Any]) -> bool:
-    """Whether the index of a pod is given up, with ``backoffLimitPerIndex``."""
+    """Whether the index of a pod has failed, with ``backoffLimitPerIndex``."""
     if not has_failed(spec, pod):
         return False
     match = match_failure(spec, pod)

@@ -105,7 +105,7 @@ class HostContainer(Container):
             self.set_frozen(self.is_frozen)
         elif "started" in message:
             if not self.log.closed:
-                self.beside(self._report_ready(), "container.ready")
+                self.spawn(self._report_ready(), "container.ready")
         elif "exit" in message:
             self._mounts = 0
             is_ended = self._is_killed or self.stop.is_set()
@@ -162,7 +162,7 @@ class HostContainer(Container):
 
     async def _run(self) -> int:
         self.processes.handle_first = self._signal
-        self.beside(self._stop_on_request(), "container.stop")
+        self.spawn(self._stop_on_request(), "container.stop")
         try:
             return await shielded(self._exit)
         except asyncio.CancelledError:

@@ -179,7 +179,7 @@ def _joined(worker: PodWorker | None, writer: asyncio.StreamWriter) -> Generator
 
 
 async def _is_gone_first(host_ns: HostNamespace, serving: Awaitable[object]) -> bool:
-    """Wait until the twin is gone (True), or the program."""
+    """Wait until the host network namespace (True) or the program is gone."""
     gone = asyncio.ensure_future(host_ns.gone.wait())
     left = asyncio.ensure_future(serving)
     try:

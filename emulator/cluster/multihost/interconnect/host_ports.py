@@ -1,4 +1,4 @@
-"""Tells all machines which ports each node has opened for programs on the host.
+"""Reports to all machines which ports each node has opened for programs on the host.
 
 A node lists them in a file (``agents/node/boundary/port_list.py``), which outlives a restart of the
 interconnect.  Each interconnect sends its nodes' lists to the first machine, which passes them on.

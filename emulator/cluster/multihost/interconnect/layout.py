@@ -20,7 +20,7 @@ def layout_of(plan: ClusterPlan) -> Layout:
     """Return the layout, which is the same on all machines of a cluster."""
     network = plan.spec.network
     ports = network.ports
-    # The network's sockets are those that it reports beside a node's control socket.
+    # The network's sockets are those that it reports in addition to a node's control socket.
     stem = str(plan.socket("node").with_suffix(""))
     reported = network.node_status(own_host(plan), plan.socket("node")).values()
     paths = (str(each) for each in reported if isinstance(each, str | Path))

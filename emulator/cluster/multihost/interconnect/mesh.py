@@ -1,8 +1,8 @@
 """The links of one interconnect, and the choice of a link for each other machine.
 
 Every machine dials the first.  Two others link directly at their first packet if one can dial the
-other; until then, and otherwise, the first machine relays between them.  It also tells them which
-machines it has links to.
+other; until then, and otherwise, the first machine relays between them.  It also reports to them
+which machines it has links to.
 """
 
 from __future__ import annotations
@@ -281,7 +281,7 @@ class Mesh:
                 link.send_note(note)
 
     async def report_links(self) -> None:
-        """On the first machine: tell the others which machines it reaches."""
+        """On the first machine: report to the others which machines it reaches."""
         while True:
             await wait_for_event(self._report_is_due, REPORT_S)
             self._report_is_due.clear()

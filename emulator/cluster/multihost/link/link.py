@@ -94,7 +94,7 @@ class Link:
         return await shielded(self._closed)
 
     def close(self, reason: str = "") -> None:
-        """Reset all streams and tell the peer the reason.  Notes are still sent."""
+        """Reset all streams and send the reason to the peer.  Notes are still sent."""
         reason = reason or "the link was closed"
         if not self.is_closed:
             self._channel.close(b"".join([*self._urgent, frames.encode_goodbye(reason)]))

@@ -36,16 +36,16 @@ class _Outbox:
 
     def __init__(self, reports: dict[str, Report]) -> None:
         self._reports = reports
-        self.has_news = asyncio.Event()
-        self.has_news.set()
+        self.has_updates = asyncio.Event()
+        self.has_updates.set()
 
     def add(self, machine: str, report: Report) -> None:
         self._reports[machine] = merged(self._reports.get(machine), report)
-        self.has_news.set()
+        self.has_updates.set()
 
     async def take(self) -> dict[str, Report]:
-        await self.has_news.wait()
-        self.has_news.clear()
+        await self.has_updates.wait()
+        self.has_updates.clear()
         reports, self._reports = self._reports, {}
         return reports
 
@@ -92,7 +92,7 @@ class Exchange:
 
     def _wake(self) -> None:
         for outbox in self._outboxes:
-            outbox.has_news.set()
+            outbox.has_updates.set()
 
     def own_report(self) -> Report:
         """Return this machine's whole report, and queue its changes."""

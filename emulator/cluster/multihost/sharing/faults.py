@@ -101,7 +101,7 @@ class SharedFaults:
             self._is_written = True
 
     async def keep_applied(self) -> None:
-        """Apply the changes that nobody has distributed to this machine, until cancelled."""
+        """Apply the changes that were not distributed to this machine, until cancelled."""
         while await self._adopted.wait():
             self._adopted.clear()
             await asyncio.sleep(CATCH_UP_AFTER_S)

@@ -1,4 +1,4 @@
-"""What a router and its host network namespace tell each other: interfaces and routes.
+"""What a router and its host network namespace exchange: interfaces and routes.
 
 The emulated router owns the interfaces.  Each side owns the routes that were added on it.
 """

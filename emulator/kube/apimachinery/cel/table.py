@@ -17,8 +17,8 @@ _ORDERED: Final = (*_NUMBERS, *_TIMES, "bool", "string", "bytes")
 def functions() -> dict[str, tuple[Overload, ...]]:
     """All functions, made when the first expression is compiled."""
     found: dict[str, list[Overload]] = {}
-    for room in (standard, kubernetes, authorization, structs):
-        for each in room.overloads():
+    for module in (standard, kubernetes, authorization, structs):
+        for each in module.overloads():
             found.setdefault(each.name, []).append(each)
     return {name: tuple(overloads) for name, overloads in found.items()}
 

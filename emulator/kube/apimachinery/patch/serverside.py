@@ -1,7 +1,7 @@
 """Server-side apply and the bookkeeping of field managers (structured-merge-diff, merge.Updater).
 
 Every manager has one entry per operation and subresource in ``metadata.managedFields``.  An Update
-takes over what it changed; an Apply owns what its manifest names, gives up what the manifest no
+takes over what it changed; an Apply owns what its manifest names, releases what the manifest no
 longer names (and removes it unless it has another owner), and conflicts where it would change what
 another manager owns.
 """

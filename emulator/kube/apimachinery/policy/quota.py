@@ -49,16 +49,16 @@ def amounts_of_pod(spec: Object, kind: str) -> Amounts:
     for container in items(spec, "containers"):
         add(total, dig(container, "resources", kind) or {})
     highest: Amounts = {}
-    beside: Amounts = {}
+    sidecars: Amounts = {}
     for container in items(spec, "initContainers"):
-        own = dict(beside)
+        own = dict(sidecars)
         add(own, dig(container, "resources", kind) or {})
         if container.get("restartPolicy") == "Always":
-            beside = own
+            sidecars = own
         for name, amount in own.items():
             if parse(amount) > parse(highest.get(name, "0")):
                 highest[name] = amount
-    add(total, beside)
+    add(total, sidecars)
     for name, amount in highest.items():
         if parse(amount) > parse(total.get(name, "0")):
             total[name] = amount

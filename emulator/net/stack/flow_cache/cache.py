@@ -209,7 +209,7 @@ class FlowCache:
     ) -> _Miss | None:
         """Handle a packet by a shared entry, or return what to learn from its slow path.
 
-        ``key`` is None if it can have no entry of its own, and ``place`` if it needs one.
+        ``key`` is None if it can have no dedicated entry, and ``place`` if it needs one.
         """
         if place is not None:
             result = self._shared.run(place, data, prefix, gso_size, self._kernel.clock())

@@ -32,7 +32,7 @@ UNSHARED: Final = 1
 UNKNOWN: Final = 2
 # Paths and entries of one kernel, about 2 kB each.  When there are more, all are forgotten.
 MAX_SHARED: Final = 4096
-# After this many segments in one direction, a tracked connection gets a faster entry of its own.
+# After this many segments in one direction, a tracked connection gets a faster, dedicated entry.
 LONG_FLOW_SEGMENTS: Final = 16
 
 _HEADERS_LEN: Final = 40

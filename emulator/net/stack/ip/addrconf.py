@@ -127,7 +127,7 @@ class Addrconf(Ipv6Routes):
             self._start_dad(device, ip)
 
     def _report(self, device: Device, ip: int) -> None:
-        """Tell the devices of a usable address; other links cannot reach a link-local one."""
+        """Notify the devices of a usable address; other links cannot reach a link-local one."""
         if ip != LOOPBACK6:
             for link in [device] if is_link_local(ip) else self._ns.link_table.sorted():
                 link.address_added(ip)

@@ -1,4 +1,4 @@
-"""ICMP redirects: a router tells a host of a better gateway on its link (net/ipv4/route.c).
+"""ICMP redirects: a router notifies a host of a better gateway on its link (net/ipv4/route.c).
 
 A namespace imports this module when it first forwards a packet back out of the device that it
 arrived by, or receives a redirect.
@@ -50,7 +50,7 @@ class Redirects:
         return [self._ns.sysctl.get(f"net.ipv4.conf.{each}.{name}", 1) for each in ("all", dev)]
 
     def send(self, packet: Packet, route: Route) -> None:
-        """Tell the source of a packet that leaves by the device it came in by, if it is on link."""
+        """Notify the on-link source of a packet that leaves by the device it came in by."""
         ns, src = self._ns, packet.src
         # nf_nat would drop a redirect about a translated connection.
         is_translated = packet.ct is not None and packet.ct.status & NAT_MASK

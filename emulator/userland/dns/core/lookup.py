@@ -97,7 +97,7 @@ def addresses(
         raise LookupFailedError(EAI_AGAIN, libc)
     error = EAI_NONAME
     kinds = {4: (A,), 6: (AAAA,)}.get(version, (A, AAAA))
-    # With no-aaaa, an A query only tells whether the name exists.
+    # With no-aaaa, an A query only shows whether the name exists.
     omits_ipv6 = config.no_aaaa and libc != "musl"
     for candidate in candidates(name, config, libc):
         found, number = yield from _query(

@@ -178,7 +178,7 @@ class _NetExec:
     def _echo(self, request: web.BaseRequest, message: str, code: str) -> web.Response:
         log(self._ctx, f"GET /echo?msg={message}&code={code}")
         status = texts.status_code(code, 200)
-        # Go's server gives up such an answer.
+        # Go's server aborts such a response.
         return text_response(message, status) if 100 <= status <= 999 else hang_up(request)
 
     def _header(self, request: web.BaseRequest, key: str) -> web.Response:

@@ -12,9 +12,9 @@ from podwire.emulator.userland.images.agnhost.core.peers import PeerState, endpo
 from podwire.emulator.userland.images.agnhost.http_client import RequestError, send_request
 from podwire.emulator.userland.images.agnhost.server_base import (
     EXIT_SIGTERM,
-    beside,
     fatal,
     hang_up,
+    in_background,
     log,
     not_found,
     serve,
@@ -69,7 +69,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
                     return text_response(state.write(body.decode("utf-8", "replace")))
             return not_found()
 
-        async with beside(_discover(ctx, options, client, state)):
+        async with in_background(_discover(ctx, options, client, state)):
             status = await serve(inner, handle, options.number("port"))
     return status or (EXIT_SIGTERM if ctx.stop.is_set() and not delay_s else 0)
 

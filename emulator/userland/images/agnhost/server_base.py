@@ -111,10 +111,10 @@ def listen_failed(network: str, port: int, error: OSError) -> str:
 
 
 @contextlib.asynccontextmanager
-async def beside(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Run something while the block runs; it is cancelled at the block's end."""
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(work, name="agnhost.beside")
+        task = group.create_task(work, name="agnhost.in_background")
         try:
             yield
         finally:
@@ -135,7 +135,7 @@ async def stopping_later(
             await asyncio.sleep(delay_s)
         inner.stop.set()
 
-    async with beside(wait()):
+    async with in_background(wait()):
         yield inner
 
 

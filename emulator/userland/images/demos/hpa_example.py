@@ -24,7 +24,7 @@ _HEADERS: Final = {
 
 
 # The original adds a million square roots for each request; half of them is load enough.
-# Between two stretches, what else runs on the node has its turn.
+# Between two slices of work, what else runs on the node has its turn.
 _ROOTS: Final = 500_000
 _BATCH: Final = 10_000
 

@@ -60,8 +60,8 @@ class Command:
     ``arity`` counts the name; negative means "at least".  ``flags`` has ``w`` for commands that
     write, ``m`` for those that need memory, ``r`` for those that read, ``s`` for those that a
     subscriber may send, ``a`` for those that need no password, ``n`` for those that a transaction
-    cannot have, ``q`` for those that it runs at once.  ``first``, ``last`` and ``step`` tell which
-    words are keys.
+    cannot have, ``q`` for those that it runs immediately.  ``first``, ``last`` and ``step`` specify
+    which words are keys.
     """
 
     run: Callable[[Call, Args], Reply]

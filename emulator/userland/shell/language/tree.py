@@ -9,7 +9,7 @@ from typing import Any, dataclass_transform
 class _Record:
     """A class whose attributes are its annotations, like a dataclass.
 
-    A dataclass or named tuple has generated methods of its own: six times the memory, in every node
+    A dataclass or named tuple has separately generated methods: six times the memory, in every node
     that runs a shell.
     """
 

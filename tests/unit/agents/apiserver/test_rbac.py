@@ -12,7 +12,7 @@ from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes
 from podwire.agents.apiserver.rbac.core.defaults import (
     cluster_role_bindings,
     cluster_roles,
-    mended,
+    repaired,
 )
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
 from podwire.agents.apiserver.rbac.core.nodes import (
@@ -275,11 +275,11 @@ def test_default_roles_are_restored_but_additions_are_kept() -> None:
     assert bindings.keys() <= roles.keys()
     default = roles["system:discovery"]
     own = rule("get", "pods")
-    found = mended({**default, "rules": [own]}, default)
+    found = repaired({**default, "rules": [own]}, default)
     assert found is not None
     assert found["rules"][0] == own
-    assert mended(found, default) is None
-    assert mended({**default, "rules": [], "metadata": {"name": "x"}}, default) is None
+    assert repaired(found, default) is None
+    assert repaired({**default, "rules": [], "metadata": {"name": "x"}}, default) is None
     bound = bindings["cluster-admin"]
     more = {**bound, "subjects": [user("jane")]}
-    assert mended(more, bound) == {**bound, "subjects": [user("jane"), *bound["subjects"]]}
+    assert repaired(more, bound) == {**bound, "subjects": [user("jane"), *bound["subjects"]]}

@@ -74,7 +74,7 @@ class Replica:
                 del self._readers[feed]
 
     def sweep(self) -> list[Feed]:
-        """Free old events, and drop and return the feeds that nobody reads."""
+        """Free old events, and drop and return the feeds without a reader."""
         for bucket in self.buckets.values():
             bucket.settle()
         self._idle.update(feed for feed in self.buckets if feed not in self._readers)

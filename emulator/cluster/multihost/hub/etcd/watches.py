@@ -39,7 +39,7 @@ class _Feed:
         self.end: pb.WatchResponse | EtcdError | None = None
         self.changed = asyncio.Event()
         self._pause: asyncio.TimerHandle | None = None
-        self._has_news = False
+        self._has_updates = False
         self._batches: dict[int, tuple[bytes, int] | None] = {}
         self._begin(start)
 
@@ -81,7 +81,7 @@ class _Feed:
                     self.history.trim()
                     self.history.add(response)
                     self._batches.clear()
-                    self._has_news = True
+                    self._has_updates = True
                     if self._pause is None:
                         self._announce()
             else:
@@ -97,8 +97,8 @@ class _Feed:
 
     def _announce(self, per_client_s: float = FIRST_PAUSE_PER_CLIENT_S) -> None:
         self._pause = None
-        if self._has_news:
-            self._has_news = False
+        if self._has_updates:
+            self._has_updates = False
             self.changed.set()
             self.changed = asyncio.Event()
             self._pause = asyncio.get_running_loop().call_later(

@@ -117,7 +117,7 @@ def _validate_families(spec: Object) -> list[FieldError]:
 
 
 def _match_policy(spec: Object, had: Object) -> list[FieldError]:
-    """Two families need a policy that allows them, and only SingleStack gives up the second."""
+    """Two families need a policy that allows them, and only SingleStack releases the second."""
     policy, out = spec["ipFamilyPolicy"], []
     for key, name in (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")):
         values, before = items(spec, key), items(had, key)

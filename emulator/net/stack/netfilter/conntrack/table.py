@@ -471,8 +471,8 @@ class ConntrackTable:
         kind = segment_kind(tcp.flags_of(packet.data, packet.header_len))
         if TRANSITIONS[reply][kind][connection.tcp_state] != TcpState.SYN_SENT:
             return False
-        gave_up = connection.last_segment == Segment.RST and connection.last_reply is reply
-        return connection.closing or gave_up
+        was_reset = connection.last_segment == Segment.RST and connection.last_reply is reply
+        return connection.closing or was_reset
 
     def _advance_and_notify(
         self, connection: Connection, packet: Packet, reply: bool, now: float

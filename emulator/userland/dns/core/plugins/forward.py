@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 MAX_UPSTREAMS: Final = 15
 READ_TIMEOUT_S: Final = 2.0
-# A request is given up after this time, whatever servers are left.
+# A request times out after this time, whatever servers are left.
 DEADLINE_S: Final = 5.0
 _POLICIES: Final = ("random", "round_robin", "sequential")
 # Settings of connections and health checks, which draw a warning.

@@ -37,7 +37,7 @@ class Settings(NamedTuple):
 
 
 def connection_of(ctx: ShellContext, writer: asyncio.StreamWriter) -> TcpConnection:
-    """Return the socket of a stream, for what TCP_INFO tells."""
+    """Return the socket of a stream, for what TCP_INFO reports."""
     ends = tuple(endpoint_of(writer.get_extra_info(name)) for name in ("sockname", "peername"))
     for each in ctx.ns.sockets.sockets():
         if isinstance(each.socket, TcpConnection) and (each.local, each.remote) == ends:
