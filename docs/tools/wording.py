@@ -4,8 +4,9 @@
 
 User-facing text is all Markdown, the examples, the dashboard, string literals in the source (help
 texts, errors, log messages) and the docstrings of the public API.  Comments, internal docstrings
-and `code spans` are not checked.  In tests/, only the names of test functions are checked.  To keep
-a line that imitates a real program, put ``wording: allow`` in a comment on that line.
+and `code spans` are not checked.  In tests/, the names of test functions are checked.  The few
+``BANNED_TERMS`` are reported anywhere in code and tests, even as part of an identifier.  To keep a
+line that imitates a real program, put ``wording: allow`` in a comment on that line.
 """
 
 from __future__ import annotations
@@ -22,12 +23,17 @@ from docs.tools import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+# Pattern → standard term, for words that must not occur in identifiers and comments either.
+BANNED_TERMS: Final = {
+    "deaf": "unresponsive, or a phrase that names what is dropped or ignored",
+    "obituar(?:y|ies)": "death notice",
+    "stor(?:y|ies)": "scenario",
+}
 # Pattern → standard term.  List only words that have no correct use in this project's text.
-TERMS: Final = {
+TERMS: Final = BANNED_TERMS | {
     "mend(?:s|ed|ing)?": "repair, restore or fix",
     "crowds?": "large cluster, or parallel test run",
     "rooms": "packages or layers",
-    "stor(?:y|ies)": "scenario",
     "contestants?": "variant",
     "how (?:it|each|they) fares?": "the results",
     "links? (?:(?:that )?(?:is|are) )?(?:not )?whole": "healthy or up",
@@ -60,6 +66,8 @@ SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
 TESTS: Final = "tests/"
 # Programs that were written for earlier releases must not change.
 FROZEN_TESTS: Final = "tests/released/interface-"
+# It needs the non-standard words as its input.
+OWN_TEST: Final = "tests/unit/docs/test_wording.py"
 OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
 WEB_PAGES: Final = (DASHBOARD, "emulator/learn/site/app/")
@@ -87,6 +95,11 @@ _TEST_NAME: Final = re.compile(r"^ *(?:async )?def (test_\w+)")
 _TEST_NAME_WORDS: Final = re.compile(
     r"\b(?:{})\b".format("|".join(f"({each})" for each in TEST_NAME_TERMS))
 )
+# In lower case.  A word next to a digit is part of a hexadecimal number.
+_BANNED: Final = "|".join(f"({each})" for each in BANNED_TERMS)
+_BANNED_ANYWHERE: Final = re.compile("|".join(BANNED_TERMS))
+_BANNED_WORDS: Final = re.compile(rf"(?<![a-z0-9])(?:{_BANNED})(?![a-z0-9])")
+_CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _CODE_SPAN: Final = re.compile(r"(?<!`)(`{1,2})[^`\n]+\1(?!`)")
 _JS_COMMENT: Final = re.compile(r"/\*.*?\*/|(?:^|(?<=\s))//[^\n]*", re.DOTALL)
 
@@ -117,7 +130,25 @@ def check(path: str, text: str) -> list[NonStandardWord]:
         found = _in_text(path, _blank(_JS_COMMENT, text))
     else:
         found = _in_text(path, text)
-    return sorted(each for each in found if ALLOW not in lines[each.line - 1])
+    words = list(found)
+    if name.suffix in (".py", ".js") and path != OWN_TEST:
+        words = _with_banned_words(words, path, text)
+    return sorted(each for each in words if ALLOW not in lines[each.line - 1])
+
+
+def _with_banned_words(known: list[NonStandardWord], path: str, text: str) -> list[NonStandardWord]:
+    """Add the banned words of any part of a program to the ``known`` words, without repeats."""
+    words = list(known)
+    if not _BANNED_ANYWHERE.search(text.lower()):
+        return words
+    reported = {(each.line, each.standard) for each in known}
+    separated = _CAMEL_CASE_BOUNDARY.sub(" ", text).lower()
+    for match in _BANNED_WORDS.finditer(separated):
+        line = separated.count("\n", 0, match.start()) + 1
+        word = _finding(path, line, match, BANNED_TERMS)
+        if (word.line, word.standard) not in reported:
+            words.append(word)
+    return words
 
 
 def _blank(pattern: re.Pattern[str], text: str) -> str:

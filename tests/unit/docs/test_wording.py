@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 MODULE = '''"""A crowd of nodes."""
 
 # A comment may mend things.
-KEY = "story"
+KEY = "crowd"
 
 
 def public(count):
@@ -78,10 +78,10 @@ def test_comments_are_checked_in_examples_but_not_in_the_dashboard() -> None:
 
 def test_only_test_names_are_checked_in_tests() -> None:
     lines = [
-        "# A story.",
+        "# A crowd.",
         "def test_nobody_is_asked_at_once(): ...",
         "    async def test_a_link_is_mended(self): ...",
-        "def story_of_somebody(): ...",
+        "def crowd_of_somebody(): ...",
         "def test_the_history_is_recommended(crowd): ...",
         "def test_user_nobody_is_rejected(): ...  # wording: allow",
     ]
@@ -89,6 +89,24 @@ def test_only_test_names_are_checked_in_tests() -> None:
         (2, "at once"),
         (2, "nobody"),
         (3, "mended"),
+    ]
+
+
+@pytest.mark.parametrize("path", ["agents/a.py", "tests/unit/a.py", f"{wording.DASHBOARD}app/a.js"])
+def test_banned_words_are_found_once_in_any_code(path: str) -> None:
+    lines = [
+        "is_deaf_to = isDeaf",
+        "ALL_STORIES = [UserStory]",
+        "send()  # an obituary",
+        "history = HISTORY + deafening + 0x7deaf0",
+        "story = 1  # wording: allow",
+    ]
+    assert found(path, "\n".join(lines)) == [
+        (1, "deaf"),
+        (1, "deaf"),
+        (2, "stories"),
+        (2, "story"),
+        (3, "obituary"),
     ]
 
 
