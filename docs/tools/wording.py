@@ -70,7 +70,7 @@ FROZEN_TESTS: Final = "tests/released/interface-"
 OWN_TEST: Final = "tests/unit/docs/test_wording.py"
 OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
-WEB_PAGES: Final = (DASHBOARD, "emulator/learn/site/app/")
+WEB_PAGES: Final = (DASHBOARD, "emulator/map/app/", "emulator/learn/site/app/")
 # Modules whose public docstrings users read in the reference or with help().
 PUBLIC_API: Final = (
     "podwire/__init__.py",

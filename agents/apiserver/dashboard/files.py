@@ -1,4 +1,8 @@
-"""Serves the files of ``app/`` below ``/ui/``."""
+"""Serves the files of the browser application below ``/ui/``.
+
+They come from two directories, which the browser sees as one: the dashboard's ``app/``, and the
+map's, which has the Network page.  A path may exist in only one of them.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,11 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.request import Request
 
-FOLDER: Final = Path(__file__).parent / "app"
+# The map is in a higher layer, so it cannot be imported here; its directory is found by its path.
+FOLDERS: Final = (
+    Path(__file__).parent / "app",
+    Path(__file__).parents[3] / "emulator" / "map" / "app",
+)
 MEDIA_TYPES: Final = {
     ".css": "text/css",
     ".html": "text/html",
@@ -47,11 +55,10 @@ def serve(request: Request, parts: Sequence[str]) -> web.StreamResponse:
     if not parts and not request.path.endswith("/"):
         # Relative: a proxy may have put a prefix before the path.
         return web.Response(status=307, headers={"Location": "ui/"})
-    parts = parts or ("index.html",)
-    path = FOLDER.joinpath(*parts)
-    media_type = MEDIA_TYPES.get(path.suffix)
-    if media_type is None or not all(map(_NAME.fullmatch, parts)) or not path.is_file():
+    path = _find(parts or ("index.html",))
+    if path is None:
         raise no_such_path()
+    media_type = MEDIA_TYPES[path.suffix]
     content = path.read_bytes()
     tag = f'"{zlib.crc32(content):08x}-{len(content)}"'
     headers = {
@@ -65,3 +72,14 @@ def serve(request: Request, parts: Sequence[str]) -> web.StreamResponse:
     if request.headers.get("If-None-Match") == tag:
         return web.Response(status=304, headers=headers)
     return web.Response(body=content, content_type=media_type, charset="utf-8", headers=headers)
+
+
+def _find(parts: Sequence[str]) -> Path | None:
+    """Return the application's file at a path, or None if there is none."""
+    if not all(map(_NAME.fullmatch, parts)):
+        return None
+    for folder in FOLDERS:
+        path = folder.joinpath(*parts)
+        if path.suffix in MEDIA_TYPES and path.is_file():
+            return path
+    return None

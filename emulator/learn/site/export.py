@@ -96,9 +96,10 @@ def _entry(name: str, source: str, file: str) -> dict[str, object]:
 
 def _write_page(site: Path) -> None:
     """Copy the dashboard to map/, then the page, whose map/ replaces its start and transport."""
+    targets = dict.fromkeys(dashboard.FOLDERS, site / "map") | {APP: site}
     sources = {
-        site / target / path.relative_to(folder): path
-        for folder, target in ((dashboard.FOLDER, "map"), (APP, ""))
+        target / path.relative_to(folder): path
+        for folder, target in targets.items()
         for path in folder.rglob("*")
         if path.suffix in dashboard.MEDIA_TYPES
     }

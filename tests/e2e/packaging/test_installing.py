@@ -92,7 +92,9 @@ def test_an_installation_claims_one_name(dist: Path) -> None:
     }
 
 
-@pytest.mark.parametrize("app", ["agents/apiserver/dashboard/app", "emulator/learn/site/app"])
+@pytest.mark.parametrize(
+    "app", ["agents/apiserver/dashboard/app", "emulator/map/app", "emulator/learn/site/app"]
+)
 def test_the_wheel_includes_the_web_pages(dist: Path, app: str) -> None:
     (wheel,) = dist.glob("*.whl")
     folder = ROOT / app

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.dashboard.files import FOLDER, MEDIA_TYPES
+from podwire.agents.apiserver.dashboard.files import FOLDERS, MEDIA_TYPES
 from tests.support.apiserver.api_servers import TOKEN, api_server, kubelet
 
 if TYPE_CHECKING:
@@ -128,7 +128,8 @@ async def test_the_dashboard_is_served_to_those_who_may_use_the_api(
 ) -> None:
     async with session.get("/ui", allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (307, "ui/")
-    files = [path.relative_to(FOLDER) for path in FOLDER.rglob("*") if path.is_file()]
+    files = [path.relative_to(folder) for folder in FOLDERS for path in folder.rglob("*.*")]
+    assert len(files) == len(set(files)), "a file of the dashboard hides one of the map"
     assert len(files) > 10
     for name in files:
         async with session.get(f"/ui/{name}") as answer:
