@@ -37,9 +37,9 @@ def record(cluster: Cluster, folder: str, test: str) -> Generator[list[Path]]:
         ]
         for program in programs:
             assert program.stderr is not None
-            said = program.stderr.readline()
-            if not said.startswith("capturing"):
-                raise PodwireError(f"cannot capture packets: {said.strip()}")
+            first_line = program.stderr.readline()
+            if not first_line.startswith("capturing"):
+                raise PodwireError(f"cannot capture packets: {first_line.strip()}")
         yield files
 
 

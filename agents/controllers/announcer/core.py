@@ -248,20 +248,20 @@ def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Protoco
 
 
 def _among_speakers(
-    judge: Callable[[Mapping[str, Candidate]], ProtocolStatus],
+    evaluate: Callable[[Mapping[str, Candidate]], ProtocolStatus],
     nodes: Mapping[str, Candidate],
     silence: str,
 ) -> ProtocolStatus:
     """Decide among the nodes with a speaker; if none will do, name those that only lack one."""
     usable = (SUCCESS, NO_SESSIONS)
     running = {name: each for name, each in nodes.items() if each.has_speaker}
-    if (verdict := judge(running)).reason in usable or len(running) == len(nodes):
+    if (verdict := evaluate(running)).reason in usable or len(running) == len(nodes):
         return verdict
     lacking = [
-        x for x in sorted(nodes) if x not in running and judge({x: nodes[x]}).reason in usable
+        x for x in sorted(nodes) if x not in running and evaluate({x: nodes[x]}).reason in usable
     ]
     if not lacking:
-        return judge(nodes)
+        return evaluate(nodes)
     text = f"{silence}: no speaker pod runs on {abridged(lacking, MAX_NAMED)}"
     return ProtocolStatus(text, "NoSpeaker", facts=Announcement(missing_speakers=text))
 

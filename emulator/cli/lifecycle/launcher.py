@@ -71,11 +71,11 @@ def open_for(
 ) -> tuple[Start, str]:
     """``open_directory``, with a notice if ``podwire kind`` loses the stored cluster."""
     stored = read_record(directory.path) if not fresh and has_state(directory.path) else None
-    start, said = open_directory(directory, spec, fresh=fresh)
+    start, resume_text = open_directory(directory, spec, fresh=fresh)
     if stored is None:
-        return start, said
+        return start, resume_text
     notice = takeover_notice(spec.name, stored.request, request, is_renamed=start is Start.ASIDE)
-    return start, f"{said}\n{notice}".strip()
+    return start, f"{resume_text}\n{notice}".strip()
 
 
 def begin(args: argparse.Namespace) -> Lifetime:
@@ -126,7 +126,7 @@ def run_cluster(
             if only_new:
                 reject_existing(directory.path)
             with in_terminal(spec.name):
-                start, said = open_for(directory, request, spec, fresh=fresh)
+                start, resume_text = open_for(directory, request, spec, fresh=fresh)
             if start is Start.RESUMED:
                 request = with_changed_nodes(directory.path, request)
                 spec = request.spec()
@@ -135,10 +135,10 @@ def run_cluster(
                 is_resumed=start is Start.RESUMED,
                 is_disposable=fresh and args.with_parent,
             )
-            if said:
+            if resume_text:
                 # 'podwire start | head -1' has read enough, but wants the cluster.
                 with contextlib.suppress(BrokenPipeError):
-                    print(said, flush=True)
+                    print(resume_text, flush=True)
             plan = _prepare(spec, directory, request, retention)
             signals.raise_if_received()
         except BaseException:

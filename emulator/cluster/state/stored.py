@@ -149,15 +149,15 @@ def open_directory(
         directory.reopen(wanted.components())
         if is_member(path):
             return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
-        said = (
+        notice = (
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
             f"their addresses.\n'{suggest('up', '--fresh')}' starts empty."
         )
-        return start, said + warning
-    said = ""
+        return start, notice + warning
+    notice = ""
     if start is Start.ASIDE:
         aside = move_aside(directory)
-        said = (
+        notice = (
             f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
             "empty.\n"
             f"The stored one was renamed to {aside!r}, in {home() / aside}:\n"
@@ -165,7 +165,7 @@ def open_directory(
             f"  podwire down --name {aside}    removes it"
         )
     directory.make(wanted.components())
-    return start, (said + warning).lstrip()
+    return start, (notice + warning).lstrip()
 
 
 def move_aside(directory: ClusterDirectory) -> str:

@@ -34,7 +34,7 @@ def _no_file(path: str) -> str:
     raise FileNotFoundError(path)
 
 
-class Asked:
+class DnsResponse:
     """The response to a query: ``text`` has a line for each record, as dig prints them."""
 
     def __init__(self, reply: Reply) -> None:
@@ -96,7 +96,7 @@ class NameServer:
             ),
         )
 
-    def ask(self, name: str, kind: str = "A", *, port: int = 53) -> Asked:
+    def ask(self, name: str, kind: str = "A", *, port: int = 53) -> DnsResponse:
         """Query a fully qualified name."""
         asked = name if name.endswith(".") else f"{name}."
         number = int(dns.rdatatype.from_text(kind))
@@ -109,7 +109,7 @@ class NameServer:
                 exchange = next(handling) if exchange is None else handling.send(reply)
                 reply = self._elsewhere(exchange)
         except StopIteration as done:
-            return Asked(done.value)
+            return DnsResponse(done.value)
 
     def add_service(self, name: str, ip: str = "", namespace: str = "default", **spec: Any) -> None:
         """Add a Service; ``ip`` "None" makes it headless."""

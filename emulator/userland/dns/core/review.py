@@ -12,7 +12,7 @@ from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.userland.dns.core.checks import checks
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError
-from podwire.emulator.userland.dns.core.verdict import ConfigDefect, Judge, repair
+from podwire.emulator.userland.dns.core.verdict import ConfigDefect, Requirements, repair
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -53,7 +53,7 @@ class Replica(NamedTuple):
 def review(
     replica: Replica, request: DnsRequest, port: int, probes: Mapping[str, int]
 ) -> DnsReview:
-    """Judge what a replica serves, and what it would serve after a restart."""
+    """Assess what a replica serves, and what it would serve after a restart."""
     names = ClusterNames(pods=replica.given.cluster.pods)
     for each in request["services"]:
         names.service_changed(None, each)
@@ -62,10 +62,12 @@ def review(
         names.slice_changed(None, each)
     config_map = request["config_map"]
     text = config_map["data"]["Corefile"] if config_map else None
-    actual = Judge(replica.given, port, probes)
-    ideal = Judge(replica.given._replace(cluster=names, is_synced=lambda: True), port, probes)
+    actual = Requirements(replica.given, port, probes)
+    ideal = Requirements(
+        replica.given._replace(cluster=names, is_synced=lambda: True), port, probes
+    )
 
-    def judge(corefile: str | None, checks: Sequence[Check]) -> ConfigAssessment:
+    def assess(corefile: str | None, checks: Sequence[Check]) -> ConfigAssessment:
         return ideal.verdict(lambda: replica.parse(corefile), checks)
 
     try:
@@ -77,13 +79,13 @@ def review(
     wanted = [*checks(request, names, replica.given.cluster if is_standard else None)]
     running = actual.verdict(lambda: replica.loaded, wanted, replica.live) if replica.live else None
     is_right = running is not None and not running.problem
-    stored, reason = judge(text, () if is_right and is_loaded else wanted), None
+    stored, reason = assess(text, () if is_right and is_loaded else wanted), None
     if stored.problem and not _is_delegated(stored, names):
         reason = _of_corefile(stored, is_pending=is_right and not is_loaded)
         if config_map:
             # The repair for one name must not break the others.
             others = checks({**request, "name": ""}, names) if request["name"] else ()
-            found = repair(text or "", request["standard"], [*wanted, *others], judge)
+            found = repair(text or "", request["standard"], [*wanted, *others], assess)
             reason = _with_repair(reason, config_map["metadata"]["name"], *found)
     elif running and running.problem and not stored.problem:
         reason = _of_replica(running, is_loaded=is_loaded)

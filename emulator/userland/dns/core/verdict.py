@@ -47,7 +47,7 @@ class ConfigAssessment(NamedTuple):
     outcome: Outcome | None = None
 
 
-class Judge(NamedTuple):
+class Requirements(NamedTuple):
     """The demands on a server: its DNS port, and the ports of the plugins that probes request."""
 
     given: Environment
@@ -60,7 +60,7 @@ class Judge(NamedTuple):
         checks: Sequence[Check],
         live: DnsServer | None = None,
     ) -> ConfigAssessment:
-        """Judge a start with these blocks, or the server ``live`` that has them."""
+        """Assess a start with these blocks, or the server ``live`` that has them."""
         try:
             run = DryRun(blocks(), self.given, live)
         except CorefileError as error:
@@ -94,26 +94,26 @@ def repair(
     text: str,
     standard: str,
     checks: Sequence[Check],
-    judge: Callable[[str, Sequence[Check]], ConfigAssessment],
+    assess: Callable[[str, Sequence[Check]], ConfigAssessment],
 ) -> tuple[list[str], str]:
     """Return the mistakes in a Corefile, and its text without them.
 
     Applies the smallest edit that improves the verdict, for as long as there is one.
     """
     lines, mistakes, trials = text.splitlines(), list[str](), 0
-    numbers, verdict = [*range(1, len(lines) + 1)], judge(text, checks)
+    numbers, verdict = [*range(1, len(lines) + 1)], assess(text, checks)
     while verdict.problem and len(mistakes) < MAX_EDITS:
         # Most edits change nothing, which one wrong answer shows.
         sample = [verdict.outcome.check] if verdict.outcome else []
         line = verdict.outcome.trail.line if verdict.outcome else None
-        near, before = line.number - 1 if line else 0, judge(text, sample)[:2]
+        near, before = line.number - 1 if line else 0, assess(text, sample)[:2]
         edits = [*towards(lines, standard.splitlines())]
         edits += narrowing(lines, is_rejected=verdict.problem is ConfigDefect.REJECTED)
         edits.sort(key=lambda edit: (edit.cost, abs(edit.start - near)))
         for edit in edits[: MAX_TRIALS - trials]:
             trials, changed = trials + 1, "\n".join((*edit.splice(lines, edit.new), ""))
-            if judge(changed, sample)[:2] < before and (
-                (after := judge(changed, checks))[:2] < verdict[:2]
+            if assess(changed, sample)[:2] < before and (
+                (after := assess(changed, checks))[:2] < verdict[:2]
             ):
                 mistakes.append(edit.mistake(lines, numbers))
                 numbers = edit.splice(
