@@ -1,11 +1,27 @@
-"""The state of a cluster, from which causes are derived."""
+"""The ``Evidence``: the state of a cluster at one moment, from which all causes are derived.
+
+It is immutable, and a large cluster has thousands of objects that many checks look up.  It
+therefore caches two things, each under the function that computes it:
+
+- ``evidence.derived(compute)`` is any value, such as the result of the survey.
+- ``evidence.find(index, key)`` is a lookup in an index, which is a function that yields pairs::
+
+      def _by_node(evidence):
+          for pod in evidence.all("Pod"):
+              yield pod["spec"].get("nodeName"), pod
+
+      evidence.find(_by_node, "node-0")  # the pods on node-0
+
+No check handles two IP versions.  In a cluster with IPv6, ``of_version`` returns a *projection*:
+evidence in which each pod, Service and machine has only, or first, the addresses of that version.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 
 from podwire.emulator.diagnosis.core import families
 from podwire.emulator.net.topology import Topology
@@ -22,6 +38,8 @@ Object = dict[str, Any]
 # The entries of an index; a key can have many objects.
 Entries = Iterator[tuple[Hashable, Object]]
 T = TypeVar("T")
+
+_FINISHED_PHASES: Final = ("Succeeded", "Failed")
 
 
 class Owner(NamedTuple):
@@ -82,14 +100,17 @@ class Evidence:
     @property
     def versions(self) -> tuple[int, ...]:
         """The IP versions of pods and Services, the primary one first."""
-        return (*self.ranges,) or (4,)
+        return tuple(self.ranges) or (4,)
 
     def of_version(self, version: int) -> Evidence:
-        """Return the cluster as another of its IP versions sees it."""
-        origin = self.origin or self
-        if version not in self.ranges or (self.origin and version == self.version):
+        """Return the projection onto an IP version; ``self`` if the cluster has no such range."""
+        if version not in self.ranges:
             return self
-        return origin.derived(_projections)[version]
+        if self.origin is None:
+            return self.derived(_projections)[version]
+        if version == self.version:
+            return self
+        return self.origin.derived(_projections)[version]
 
     def derived(self, compute: Callable[[Evidence], T]) -> T:
         """Return ``compute(self)``, which is called only once; the result must not be changed."""
@@ -99,13 +120,17 @@ class Evidence:
 
     def with_facts(self, **fields: Any) -> Evidence:
         """Return a copy with other values of fields that all IP versions share."""
-        return replace(self, origin=self.origin and replace(self.origin, **fields), **fields)
+        origin = replace(self.origin, **fields) if self.origin else None
+        return replace(self, origin=origin, **fields)
 
     @cached_property
     def starting(self) -> frozenset[str]:
         """The machines that are starting or shutting down, so their state is incomplete."""
-        machines = self.topology.machines
-        return frozenset(each.name for each in machines if each.state in ("starting", "stopping"))
+        return frozenset(
+            machine.name
+            for machine in self.topology.machines
+            if machine.state in ("starting", "stopping")
+        )
 
     def all(self, kind: str) -> Sequence[Object]:
         """Return the objects of a kind, in all namespaces."""
@@ -119,71 +144,88 @@ class Evidence:
         """Return the objects that ``index`` yields with a key; it runs only once."""
         if index not in self._derived:
             groups: dict[Hashable, list[Object]] = {}
-            for each, obj in index(self):
-                groups.setdefault(each, []).append(obj)
+            for obj_key, obj in index(self):
+                groups.setdefault(obj_key, []).append(obj)
             self._derived[index] = groups
         return cast("dict[Hashable, list[Object]]", self._derived[index]).get(key, ())
 
     @cached_property
     def _by_name(self) -> Mapping[tuple[str, str, str], Object]:
-        return {
-            (kind, each["metadata"].get("namespace", ""), each["metadata"]["name"]): each
-            for kind, found in self.objects.items()
-            for each in found
-        }
+        """All objects, by kind, namespace and name."""
+        by_name = {}
+        for kind, objects in self.objects.items():
+            for obj in objects:
+                metadata = obj["metadata"]
+                by_name[kind, metadata.get("namespace", ""), metadata["name"]] = obj
+        return by_name
 
     @cached_property
     def pods_by_address(self) -> Mapping[str, Object]:
         """The pods that have their own network namespace and have not finished."""
+        pods = {}
         # If a pod's status shows an address that it has lost, the current owner comes last.
-        return {
-            pod["status"]["podIP"]: pod
-            for pod in sorted(self.all("Pod"), key=has_lost_sandbox, reverse=True)
-            if pod.get("status", {}).get("podIP")
-            and not pod["spec"].get("hostNetwork")
-            and pod["status"].get("phase") not in ("Succeeded", "Failed")
-        }
+        for pod in sorted(self.all("Pod"), key=has_lost_sandbox, reverse=True):
+            status = pod.get("status", {})
+            if not status.get("podIP") or status.get("phase") in _FINISHED_PHASES:
+                continue
+            if not pod["spec"].get("hostNetwork"):
+                pods[status["podIP"]] = pod
+        return pods
 
     @cached_property
     def pod_names(self) -> Mapping[str, str]:
         """The names of the pods by those of their network namespaces."""
-        return {
-            owner.namespace["name"]: pod["metadata"]["name"]
-            for address, pod in self.pods_by_address.items()
-            if (owner := self.owners.get(address)) and owner.namespace["name"] != "root"
-        }
+        names = {}
+        for address, pod in self.pods_by_address.items():
+            owner = self.owners.get(address)
+            if owner and owner.namespace["name"] != "root":
+                names[owner.namespace["name"]] = pod["metadata"]["name"]
+        return names
 
     @cached_property
     def owners(self) -> Mapping[str, Owner]:
         """The owner of each address on a device, except those of loopback and dummy devices."""
-        found: dict[str, Owner] = {}
+        on_devices: dict[str, Owner] = {}
         # These stay their owners' if they are lost, or if another namespace has them too.
         assigned: dict[str, Owner] = {}
         for name, node in self.nodes.items():
             for namespace in node["namespaces"]:
-                devices = (d for d in namespace["devices"] if d["kind"] not in ("lo", "dummy"))
-                addresses = (each.partition("/")[0] for d in devices for each in d["addresses"])
-                found |= dict.fromkeys(addresses, Owner(name, namespace))
-                assigned |= dict.fromkeys(namespace.get("assigned", ()), Owner(name, namespace))
-        return found | assigned
+                owner = Owner(name, namespace)
+                for address in _device_addresses(namespace):
+                    on_devices[address] = owner
+                for address in namespace.get("assigned", ()):
+                    assigned[address] = owner
+        return on_devices | assigned
+
+
+def _device_addresses(namespace: NamespaceState) -> Iterator[str]:
+    """Yield the addresses that identify a namespace, without their prefix lengths."""
+    for device in namespace["devices"]:
+        if device["kind"] not in ("lo", "dummy"):
+            for address in device["addresses"]:
+                yield address.partition("/")[0]
 
 
 def has_lost_sandbox(pod: Object) -> bool:
     """Return whether a pod waits for a new sandbox, so that the address in its status is stale."""
     status = pod.get("status", {})
-    if not status.get("podIP") or status.get("phase") in ("Succeeded", "Failed"):
+    if not status.get("podIP") or status.get("phase") in _FINISHED_PHASES:
         return False
     for condition in status.get("conditions") or ():
         if condition["type"] == "PodReadyToStartContainers":
             return bool(condition["status"] == "False")
-    # Earlier eras lack the condition.
-    containers = status.get("containerStatuses") or ()
-    return bool(containers) and all("terminated" in each.get("state", {}) for each in containers)
+    # Older versions of Kubernetes lack the condition.
+    containers = status.get("containerStatuses")
+    if not containers:
+        return False
+    return all("terminated" in container.get("state", {}) for container in containers)
 
 
 def _projections(origin: Evidence) -> dict[int, Evidence]:
-    return {
-        version: replace(
+    """Return the projection onto each IP version of a cluster."""
+    projections = {}
+    for version, (pod_cidr, service_cidr) in origin.ranges.items():
+        projections[version] = replace(
             origin,
             version=version,
             origin=origin,
@@ -191,7 +233,6 @@ def _projections(origin: Evidence) -> dict[int, Evidence]:
             service_cidr=service_cidr,
             topology=families.topology_in(origin.topology, version),
             objects=families.objects_in(origin.objects, version),
-            nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
+            nodes={name: families.node_in(node, version) for name, node in origin.nodes.items()},
         )
-        for version, (pod_cidr, service_cidr) in origin.ranges.items()
-    }
+    return projections

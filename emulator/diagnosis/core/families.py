@@ -1,4 +1,8 @@
-"""Projects the state of a cluster onto one IP version, so that each check handles only one."""
+"""Projects the state of a cluster onto one IP version, so that each check handles only one.
+
+In the projection onto IPv6, a dual-stack pod's ``podIP`` and a Service's ``clusterIP`` are their
+IPv6 addresses, and a node's routes and rules are those of IPv6.  See ``Evidence.of_version``.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ def version_of(address: str) -> int:
 
 def only(addresses: Iterable[str], version: int) -> tuple[str, ...]:
     """Return the addresses of one IP version."""
-    return tuple(each for each in addresses if each and version_of(each) == version)
+    return tuple(address for address in addresses if address and version_of(address) == version)
 
 
 def host_prefix(address: str) -> str:
@@ -48,43 +52,55 @@ def objects_in(
     if not objects:
         return objects
     services = objects.get("Service", ())
-    of_both = {key_of(each) for each in services if len(service_versions(each)) > 1}
-
-    def is_other(piece: Object) -> bool:
-        return service_key_of(piece) in of_both and piece.get("addressType") != f"IPv{version}"
-
+    dual_stack = {key_of(service) for service in services if len(service_versions(service)) > 1}
+    endpoint_slices = []
+    for endpoint_slice in objects.get("EndpointSlice", ()):
+        has_version = endpoint_slice.get("addressType") == f"IPv{version}"
+        if has_version or service_key_of(endpoint_slice) not in dual_stack:
+            endpoint_slices.append(endpoint_slice)
     return {
         **objects,
-        "Pod": [pod_in(each, version) for each in objects.get("Pod", ())],
-        "Service": [service_in(each, version) for each in services],
-        "EndpointSlice": [each for each in objects.get("EndpointSlice", ()) if not is_other(each)],
+        "Pod": [pod_in(pod, version) for pod in objects.get("Pod", ())],
+        "Service": [service_in(service, version) for service in services],
+        "EndpointSlice": endpoint_slices,
     }
 
 
 def pod_in(pod: Object, version: int) -> Object:
     """Return a pod whose ``podIP`` is of this version, or empty."""
-    if not (addresses := pod_ips(pod)):
+    addresses = pod_ips(pod)
+    if not addresses:
         return pod
-    return {**pod, "status": {**pod["status"], "podIP": "".join(only(addresses, version)[:1])}}
+    of_version = only(addresses, version)
+    pod_ip = of_version[0] if of_version else ""
+    return {**pod, "status": {**pod["status"], "podIP": pod_ip}}
 
 
 def service_in(service: Object, version: int) -> Object:
     """Return a dual-stack Service with the addresses of one version, and any other unchanged."""
     if len(service_versions(service)) == 1:
         return service
+
     spec = {**service["spec"]}
-    if spec.get("clusterIP") != "None" and (own := only(spec.get("clusterIPs") or (), version)):
-        spec["clusterIP"] = own[0]
-    spec["externalIPs"] = [*only(spec.get("externalIPs") or (), version)]
+    cluster_ips = only(spec.get("clusterIPs") or (), version)
+    if cluster_ips and spec.get("clusterIP") != "None":
+        spec["clusterIP"] = cluster_ips[0]
+    spec["externalIPs"] = list(only(spec.get("externalIPs") or (), version))
+
     status = service.get("status") or {}
-    entries = (status.get("loadBalancer") or {}).get("ingress") or ()
-    ingress = [each for each in entries if "ip" not in each or version_of(each["ip"]) == version]
+    load_balancer = status.get("loadBalancer") or {}
+    ingress = []
+    for entry in load_balancer.get("ingress") or ():
+        # An entry without an address has a hostname, which serves both versions.
+        if "ip" not in entry or version_of(entry["ip"]) == version:
+            ingress.append(entry)
     return {**service, "spec": spec, "status": {**status, "loadBalancer": {"ingress": ingress}}}
 
 
 def node_in(state: NodeState, version: int) -> NodeState:
     """Return a node's state with the kernel's part of one version."""
-    return cast("NodeState", {**state, **state.get("versions", {}).get(str(version), {})})
+    of_version = state.get("versions", {}).get(str(version), {})
+    return cast("NodeState", {**state, **of_version})
 
 
 def topology_in(topology: Topology, version: int) -> Topology:
@@ -95,9 +111,9 @@ def topology_in(topology: Topology, version: int) -> Topology:
 
 
 def _with_ipv6_first(machine: Machine) -> Machine:
-    interfaces = (
-        replace(nic, addresses=tuple(sorted(nic.addresses, key=lambda each: -ip_version(each.ip))))
-        for nic in machine.interfaces
-    )
+    interfaces = []
+    for nic in machine.interfaces:
+        addresses = sorted(nic.addresses, key=lambda address: ip_version(address.ip), reverse=True)
+        interfaces.append(replace(nic, addresses=tuple(addresses)))
     gateways = (machine.gateway6,) if machine.gateway6 else ()
     return replace(machine, interfaces=tuple(interfaces), gateways=gateways)

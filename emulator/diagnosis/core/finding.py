@@ -1,4 +1,9 @@
-"""The result of a diagnosis."""
+"""A ``Finding``: the result of a diagnosis, as users see it.
+
+Its cause is one sentence of the form "PROBLEM, so CONSEQUENCE.", such as "node-0 lacks the route to
+10.244.1.0/24, so it cannot reach the pods on node-1."  The two parts are also kept separately,
+because a later step often knows a more specific consequence; see ``causing``.
+"""
 
 from __future__ import annotations
 
@@ -276,6 +281,7 @@ class Finding:
 
 
 def _period(sentence: str) -> str:
+    """Return the period that ends a sentence; "" if it has none, or ends with an ellipsis."""
     return "." if sentence.endswith(".") and not sentence.endswith("...") else ""
 
 
@@ -301,13 +307,15 @@ def about_machine(
     peer: str = "",
     so: str = "",
 ) -> Finding:
-    """Return a finding about a machine; ``so`` is the consequence of the problem."""
+    """Return a finding about the machine ``name``; ``so`` is the problem's consequence."""
     subject = Subject("Machine", name)
-    return causing(Finding(kind, depth, f"{problem}.", remedy, subject, node=name, peer=peer), so)
+    finding = Finding(kind, depth, f"{problem}.", remedy, subject, node=name, peer=peer)
+    return causing(finding, so)
 
 
 def as_clause(sentence: str) -> str:
     """Return a sentence as a clause; names and abbreviations keep their capitals."""
-    first, space, rest = sentence.partition(" ")
-    is_common = first in ("The", "There", "A", "An", "No", "Pod", "Router", "Packets")
-    return first.lower() + space + rest if is_common else sentence
+    first_word, space, rest = sentence.partition(" ")
+    if first_word in ("The", "There", "A", "An", "No", "Pod", "Router", "Packets"):
+        return first_word.lower() + space + rest
+    return sentence

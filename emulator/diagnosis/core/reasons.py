@@ -1,4 +1,9 @@
-"""Chooses what to ask the daemons about a failed attempt, and turns their answers into findings."""
+"""Chooses what to ask the daemons about a failed attempt, and turns their replies into findings.
+
+The evidence shows that a route is missing, but only the daemon knows which setting made it omit the
+route.  So a failure is explained in two rounds.  The caller sends the ``questions`` to the nodes,
+and stores their ``Reason`` values in ``Evidence.reasons``, from which ``explain`` then picks one.
+"""
 
 from __future__ import annotations
 
@@ -14,65 +19,99 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.journey import Journey
     from podwire.emulator.host.control.reasons import Reason
 
 
 def questions(attempt: Attempt) -> list[Question]:
-    """Return the questions that an attempt raises, those about the last address first."""
-    failed = [each for each in attempt.exchanges if each.failed and each.purpose != "request"]
-    asked = (each for one in (*failed, *attempt.losses) for each in _questions(attempt, one))
-    return [*dict.fromkeys(asked)]
+    """Return the distinct questions that an attempt raises, those about the last address first."""
+    raised: list[Question] = []
+    for exchange in attempt.exchanges:
+        # A request fails only after its connection has succeeded.
+        if exchange.failed and exchange.purpose != "request":
+            raised += _questions(attempt, exchange)
+    for loss in attempt.losses:
+        raised += _questions(attempt, loss)
+    return list(dict.fromkeys(raised))
 
 
 def _questions(attempt: Attempt, exchange: Exchange) -> Iterator[Question]:
-    journey, protocol = journey_of(exchange), exchange.protocol
+    """Yield a question for each destination of an exchange: reply, tunnel, endpoint and target."""
+    journey = journey_of(exchange)
 
-    def path(direction: str) -> tuple[str, ...]:
-        names = [step["node"] for step in journey.going(direction)] or [attempt.client.node]
-        # A machine that a loop passes again keeps its last place.
-        return tuple(reversed(dict.fromkeys(reversed(names))))
+    def question(direction: str, source: str, address: str, port: int = 0) -> Question:
+        path = _machines_passed(journey, direction) or (attempt.client.node,)
+        return Question(source, address, port, exchange.protocol, path)
 
-    if journey.end is not None and journey.end["direction"] == "reply":
-        header = journey.end["header"]
-        yield Question(header["src"], header["dst"], 0, protocol, path("reply"))
-    if journey.end is not None and (outer := journey.end["outer"]):
-        yield Question(outer["src"], outer["dst"], 0, protocol, path(journey.end["direction"]))
-    source, way = attempt.client.ip, path("request")
+    if last_step := journey.end:
+        if last_step["direction"] == "reply":
+            yield question("reply", last_step["header"]["src"], last_step["header"]["dst"])
+        if tunnel := last_step["outer"]:
+            yield question(last_step["direction"], tunnel["src"], tunnel["dst"])
     if exchange.endpoint:
-        yield Question(source, exchange.endpoint, exchange.endpoint_port, protocol, way)
-    yield Question(source, exchange.address, exchange.port, protocol, way)
+        yield question("request", attempt.client.ip, exchange.endpoint, exchange.endpoint_port)
+    yield question("request", attempt.client.ip, exchange.address, exchange.port)
+
+
+def _machines_passed(journey: Journey, direction: str) -> tuple[str, ...]:
+    """Return the machines of a request or a reply; one that a loop repeats has its last place."""
+    machines: list[str] = []
+    for step in journey.going(direction):
+        if step["node"] in machines:
+            machines.remove(step["node"])
+        machines.append(step["node"])
+    return tuple(machines)
 
 
 def explain(attempt: Attempt, evidence: Evidence, found: Finding | None) -> Finding | None:
-    """Return the first decision by which a daemon explains an attempt, or None."""
-    kind = found.kind if found else ""
+    """Return the first decision by which a daemon explains an attempt, or None.
+
+    ``found`` is the cause that the evidence alone suggests; only details of its kind count.
+    """
+    known_kind = found.kind if found else ""
     for question in questions(attempt):
-        answers = evidence.reasons.get(question, ())
-        if answers := [(x, each) for x, each in answers if not each.is_detail or each.kind == kind]:
-            # The machine at which the packet ended knows best.
-            node, reason = min(answers, key=lambda each: each[0] != question.path[-1])
-            alike = [(name, each) for name, each in answers if each.cause == reason.cause]
-            return finding_of(node, reason, [each.effect for _, each in alike if each.effect])
+        replies = []
+        for node, reason in evidence.reasons.get(question, ()):
+            if not reason.is_detail or reason.kind == known_kind:
+                replies.append((node, reason))
+        if replies:
+            return _finding_of_replies(replies, last_machine=question.path[-1])
     return None
 
 
+def _finding_of_replies(replies: Sequence[tuple[str, Reason]], last_machine: str) -> Finding:
+    """Return the finding for one of the nodes' reasons, with its effects on all nodes."""
+    # The machine at which the packet ended knows best.
+    at_end = [(node, reason) for node, reason in replies if node == last_machine]
+    chosen_node, chosen = (at_end or replies)[0]
+    effects = []
+    for _, reason in replies:
+        if reason.cause == chosen.cause and reason.effect:
+            effects.append(reason.effect)
+    return finding_of(chosen_node, chosen, effects)
+
+
 def finding_of(node: str, reason: Reason, effects: Sequence[str] = ()) -> Finding:
-    """Return the finding for a reason that a machine gives."""
+    """Return the finding for a reason that a machine gives; it is about an object, or ``node``."""
     return Finding(
         FindingKind.of(reason.kind),
         Depth.CONFIGURATION,
-        reason.cause,
-        with_commands(reason.remedy, reason.commands),
-        Subject(*reason.subject) if reason.subject else Subject("Machine", node),
+        cause=reason.cause,
+        remedy=with_commands(reason.remedy, reason.commands),
+        subject=Subject(*reason.subject) if reason.subject else Subject("Machine", node),
         effects=tuple(dict.fromkeys(effects)),
         node="" if reason.subject else node,
     )
 
 
 def with_commands(remedy: str, commands: Sequence[Sequence[str]]) -> str:
-    """Append the commands that a daemon reports to its remedy."""
-    quoted = [
-        suggest(*rest) if program == "podwire" else Command(program, tuple(rest))
-        for program, *rest in commands
-    ]
-    return f"{remedy}: {' && '.join(map(str, quoted))}" if quoted else remedy
+    """Append the commands that a daemon reports to its remedy, quoted for a shell."""
+    if not commands:
+        return remedy
+    lines = []
+    for program, *arguments in commands:
+        if program == "podwire":
+            lines.append(str(suggest(*arguments)))
+        else:
+            lines.append(str(Command(program, tuple(arguments))))
+    return f"{remedy}: {' && '.join(lines)}"

@@ -1,4 +1,4 @@
-"""The output of ``podwire diagnose``."""
+"""Formats findings as the text and the JSON that ``podwire diagnose`` prints."""
 
 from __future__ import annotations
 
@@ -11,17 +11,28 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
 
-# The text lists this many effects of a finding; JSON has all of them.
+# The text lists this many effects of a finding, and this many notes; JSON has all of them.
 MAX_EFFECTS_SHOWN: Final = 5
 MAX_NOTES_SHOWN: Final = 10
+# By the keys of ``checked``: the singular and the plural.
+_NOUNS: Final = {
+    "machines": ("machine", "machines"),
+    "sessions": ("session", "sessions"),
+    "pods": ("pod", "pods"),
+    "services": ("Service", "Services"),
+    "policies": ("NetworkPolicy", "NetworkPolicies"),
+}
 
 
 def checked(evidence: Evidence) -> dict[str, int]:
     """Return how many things of each kind were examined."""
-    counts = (each for node in evidence.nodes.values() for each in node["session_counts"].values())
+    sessions = 0
+    for node in evidence.nodes.values():
+        for _up, total in node["session_counts"].values():
+            sessions += total
     return {
         "machines": len(evidence.nodes) + len(evidence.silent),
-        "sessions": sum(total for _, total in counts),
+        "sessions": sessions,
         "pods": len(evidence.all("Pod")),
         "services": len(evidence.all("Service")),
         "policies": len(evidence.all("NetworkPolicy")),
@@ -41,44 +52,59 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
 
 def as_json(findings: Sequence[Finding], evidence: Evidence) -> dict[str, Any]:
     """Return the document of ``-o json``."""
+    problems, notes = _problems_and_notes(findings)
     return {
-        "findings": [finding_as_json(each) for each in findings if not each.is_note],
-        "notes": [finding_as_json(each) for each in findings if each.is_note],
+        "findings": [finding_as_json(problem) for problem in problems],
+        "notes": [finding_as_json(note) for note in notes],
         "checked": checked(evidence),
     }
 
 
 def as_text(findings: Sequence[Finding], evidence: Evidence) -> str:
     """Return a numbered list of the problems, or one line on what was checked; then the notes."""
-    notes = [f"Note: {each.cause}" for each in findings if each.is_note]
-    if hidden := len(notes[MAX_NOTES_SHOWN:]):
-        notes[MAX_NOTES_SHOWN:] = [f"Note: {hidden} more, which '-o json' lists"]
-    problems = _problems([each for each in findings if not each.is_note], evidence)
-    return "\n\n".join(filter(None, (problems, "\n".join(notes))))
+    problems, notes = _problems_and_notes(findings)
+    paragraphs = [_entry(number, problem) for number, problem in enumerate(problems, start=1)]
+    if not problems:
+        paragraphs.append(_all_clear(evidence))
+    if notes:
+        causes = _abridged([note.cause for note in notes], MAX_NOTES_SHOWN)
+        paragraphs.append("\n".join(f"Note: {cause}" for cause in causes))
+    return "\n\n".join(paragraphs)
 
 
-def _problems(findings: Sequence[Finding], evidence: Evidence) -> str:
-    if not findings:
-        counts = checked(evidence)
-        parts = [
-            f"{counts[key]} {one if counts[key] == 1 else many}"
-            for key, one, many in (
-                ("machines", "machine", "machines"),
-                ("sessions", "session", "sessions"),
-                ("pods", "pod", "pods"),
-                ("services", "Service", "Services"),
-                ("policies", "NetworkPolicy", "NetworkPolicies"),
-            )
-            if counts[key]
-        ]
-        return f"No problems found; checked {', '.join(parts) or 'the control plane'}."
-    return "\n\n".join(_entry(number, each) for number, each in enumerate(findings, 1))
+def _problems_and_notes(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
+    problems, notes = [], []
+    for finding in findings:
+        if finding.is_note:
+            notes.append(finding)
+        else:
+            problems.append(finding)
+    return problems, notes
+
+
+def _all_clear(evidence: Evidence) -> str:
+    """Return the line for a cluster without problems."""
+    counts = []
+    for key, count in checked(evidence).items():
+        singular, plural = _NOUNS[key]
+        if count:
+            counts.append(f"{count} {singular if count == 1 else plural}")
+    return f"No problems found; checked {', '.join(counts) or 'the control plane'}."
 
 
 def _entry(number: int, finding: Finding) -> str:
-    effects = list(finding.effects[:MAX_EFFECTS_SHOWN])
-    if hidden := len(finding.effects) - len(effects):
-        effects.append(f"{hidden} more, which '-o json' lists")
+    """Return a problem's numbered cause, with its effects and its remedy indented below."""
     label = f"{number}. "
-    details = [*(f"Effect: {each}" for each in effects), f"Remedy: {finding.remedy}"]
-    return "\n".join([label + finding.cause, *(" " * len(label) + each for each in details)])
+    indent = " " * len(label)
+    lines = [label + finding.cause]
+    for effect in _abridged(finding.effects, MAX_EFFECTS_SHOWN):
+        lines.append(f"{indent}Effect: {effect}")
+    lines.append(f"{indent}Remedy: {finding.remedy}")
+    return "\n".join(lines)
+
+
+def _abridged(lines: Sequence[str], limit: int) -> Sequence[str]:
+    """Return up to ``limit`` lines, and one that counts the rest."""
+    if len(lines) <= limit:
+        return lines
+    return [*lines[:limit], f"{len(lines) - limit} more, which '-o json' lists"]

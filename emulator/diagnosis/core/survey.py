@@ -1,19 +1,27 @@
-"""Follows the evidence back to why a node does not reach another node or the API server."""
+"""Collects all obstacles between machines, and picks the one that explains a failure.
+
+Faults form chains: a cut link ends a session between routers, which withdraws a route, without
+which the sessions between nodes fail.  Only the first of these is a root cause.  The survey
+therefore runs the modules of ``routing`` in the order of such chains, and gives each the *roots*
+that are known so far.  What one of them explains becomes its effect; the rest become new roots.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
 from podwire.emulator.diagnosis.core.routing import (
-    deviations,
+    daemons,
     firewalls,
+    interfaces,
     link_reports,
     links,
     machines,
     membership,
+    mismatches,
     relays,
     sandboxes,
     sessions,
@@ -29,45 +37,60 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
+class Survey(NamedTuple):
+    """The obstacles of a cluster, the most fundamental first; only a routed one has a fabric."""
+
+    fabric: Fabric | None
+    obstacles: list[Obstacle]
+
+
 def obstacles(evidence: Evidence) -> list[Obstacle]:
-    """Return the root causes of this layer with their effects, the most fundamental first."""
-    # Callers add effects to them.
-    return [*map(replace, evidence.derived(survey)[1])]
+    """Return the obstacles with their effects, the most fundamental first.
 
-
-def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
-    """Collect a routed cluster's fabric, and the obstacles in rounds that explain the later ones.
-
-    A link breaks a session between routers, which withdraws a route, without which the sessions
-    between nodes fail.
+    They are copies, so the caller may add effects to them.
     """
-    roots = list(machines.failed_machines(evidence))
-    failed = frozenset().union(*(each.nodes for each in roots))
-    roots += machines.failed_interfaces(evidence)
-    roots += links.failed_links(evidence, failed)
-    roots += firewalls.blocking_firewalls(evidence)
-    roots += machines.failed_daemons(evidence)
-    roots += settings.misconfigurations(evidence)
-    roots += settings.disagreements(evidence)
-    roots += sandboxes.unconnected_pods(evidence)
-    roots += [*deviations.mismatches(evidence, roots)]
+    return [replace(obstacle) for obstacle in evidence.derived(survey).obstacles]
+
+
+def survey(evidence: Evidence) -> Survey:
+    """Find all obstacles; call it through ``Evidence.derived``, so that it runs only once."""
+    roots = _direct_faults(evidence)
+    roots += mismatches.mismatches(evidence, roots)
+
     fabric = None
     if evidence.topology.is_routed:
         from podwire.emulator.diagnosis.core.fabric import Fabric
 
         fabric = Fabric(evidence)
-        roots += machines.lost_carriers(evidence, roots)
+        roots += interfaces.lost_carriers(evidence, roots)
         fabric.add(roots)
-        with_routers = [*sessions.failed_sessions(evidence, roots, with_routers=True)]
-        fabric.add(with_routers)
+        router_sessions = sessions.failed_sessions(evidence, roots, with_routers=True)
+        fabric.add(router_sessions)
         fabric.state_consequences()
-        roots += with_routers
-    roots += [*membership.splits(evidence, roots)]
-    roots += [*subnets.shared_subnets(evidence, roots)]
-    roots += [*link_reports.reported_links(evidence, roots)]
-    roots += [*sessions.failed_sessions(evidence, roots)]
+        roots += router_sessions
+
+    roots += list(membership.splits(evidence, roots))
+    roots += list(subnets.shared_subnets(evidence, roots))
+    roots += link_reports.reported_links(evidence, roots)
+    roots += sessions.failed_sessions(evidence, roots)
     relays.promote_failed_relays(evidence, roots)
-    return fabric, sorted(roots, key=lambda each: each.finding.depth)
+    return Survey(fabric, sorted(roots, key=lambda root: root.finding.depth))
+
+
+def _direct_faults(evidence: Evidence) -> list[Obstacle]:
+    """Return the obstacles that are never the effect of another one."""
+    roots = list(machines.failed_machines(evidence))
+    failed_machines: set[str] = set()
+    for root in roots:
+        failed_machines |= root.nodes
+    roots += interfaces.failed_interfaces(evidence)
+    roots += links.failed_links(evidence, frozenset(failed_machines))
+    roots += firewalls.blocking_firewalls(evidence)
+    roots += daemons.failed_daemons(evidence)
+    roots += settings.misconfigurations(evidence)
+    roots += settings.disagreements(evidence)
+    roots += sandboxes.unconnected_pods(evidence)
+    return roots
 
 
 def why_unreachable(evidence: Evidence, near: str, far: str, has_crossed: bool) -> Finding | None:
@@ -76,35 +99,54 @@ def why_unreachable(evidence: Evidence, near: str, far: str, has_crossed: bool) 
     Call it only after packets were lost, or a route was missing: a session can be down while its
     routes still work.  If a packet ``has_crossed``, a failed daemon counts only by its effects.
     """
-    found = obstacles(evidence)
-    between = [each for each in found if each.separates(near, far) and not each.is_bypassed]
-    of_routes = [each for each in between if Breaks.ROUTES in each.breaks]
-    stores = (each for each in found if Breaks.ROUTES in each.breaks and not each.daemon)
-    ranked = (
-        *(each for each in between if Breaks.PODS in each.breaks),
-        # A daemon that has nothing to do with sessions, such as a policy controller, comes later.
-        *(each for each in of_routes if each.finding.effects),
-        *(each for each in of_routes if not (has_crossed and each.daemon)),
-        *(each for each in stores if each.separates(near, ETCD) or each.separates(far, ETCD)),
-    )
-    return ranked[0].finding if ranked else None
+    known = obstacles(evidence)
+    against_routes = []
+    for obstacle in known:
+        if obstacle.is_bypassed or not obstacle.separates(near, far):
+            continue
+        if Breaks.PODS in obstacle.breaks:
+            return obstacle.finding
+        if Breaks.ROUTES in obstacle.breaks:
+            against_routes.append(obstacle)
+
+    # A daemon that has nothing to do with sessions, such as a policy controller, has no effects.
+    for obstacle in against_routes:
+        if obstacle.finding.effects:
+            return obstacle.finding
+    for obstacle in against_routes:
+        if not (has_crossed and obstacle.daemon):
+            return obstacle.finding
+
+    # Some pod networks exchange their routes through etcd.
+    for obstacle in known:
+        if Breaks.ROUTES not in obstacle.breaks or obstacle.daemon:
+            continue
+        if obstacle.separates(near, ETCD) or obstacle.separates(far, ETCD):
+            return obstacle.finding
+    return None
 
 
 def why_ambiguous(evidence: Evidence, address: str) -> Finding | None:
     """Return the finding about two nodes that share the subnet of an address, or None."""
-    for each in obstacles(evidence):
-        if each.finding.kind == FindingKind.NO_FREE_SUBNET and any(
-            is_within(address, subnet) for subnet in evidence.nodes[each.finding.node]["subnets"]
-        ):
-            return each.finding
+    for obstacle in obstacles(evidence):
+        if obstacle.finding.kind != FindingKind.NO_FREE_SUBNET:
+            continue
+        for subnet in evidence.nodes[obstacle.finding.node]["subnets"]:
+            if is_within(address, subnet):
+                return obstacle.finding
     return None
 
 
 def why_stale(evidence: Evidence, node: str) -> Finding | None:
     """Return why a node's rules for Services are outdated or missing; None if nothing is known."""
-    for each in obstacles(evidence):
-        is_own = each.finding.depth >= Depth.DAEMON
-        applies = node in each.nodes if is_own else each.separates(node, API_SERVER)
-        if applies and Breaks.SERVICES in each.breaks:
-            return each.finding
+    for obstacle in obstacles(evidence):
+        if Breaks.SERVICES not in obstacle.breaks:
+            continue
+        if obstacle.finding.depth < Depth.DAEMON:
+            # A machine, a link or a firewall keeps the updates from arriving.
+            applies = obstacle.separates(node, API_SERVER)
+        else:
+            applies = node in obstacle.nodes
+        if applies:
+            return obstacle.finding
     return None

@@ -1,4 +1,8 @@
-"""Chooses the machines that can explain a failure."""
+"""Chooses the machines that can explain a failure.
+
+A trace in a large cluster reads only the machines on the probe's path.  If the probe fails, it
+reads these suspects too.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 
 def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
@@ -23,29 +27,60 @@ def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
     return [name for name in names if name and name not in known]
 
 
-def way_of(attempt: Attempt, evidence: Evidence) -> set[str]:
-    """Return the machines and pods that a failed attempt met or sought, if nothing responded."""
-    is_silent = any(e.failed and not e.http_status and not e.tls_reason for e in attempt.exchanges)
-    if not is_silent and not (attempt.lookup and attempt.lookup.error in UNANSWERED):
-        return set()
-    steps = [step for each in attempt.exchanges for step in each.steps]
-    hops = {step["next_hop"] for step in steps if step["next_hop"]}
-    machines = {*(step["node"] for step in steps), *(machine_with(evidence, ip) for ip in hops)}
-    pods = filter(None, map(evidence.pods_by_address.get, (attempt.client.ip, *hops)))
-    return {*machines, *(pod["metadata"]["name"] for pod in pods)} - {""}
-
-
 def _candidates(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
-    target = attempt.destination
-    # The pods behind the target, also those that are not ready and so got no probe.
-    names = target.name, target.host.partition(".")[0]
-    services = [each for each in evidence.all("Service") if each["metadata"]["name"] in names]
-    services += (each for e in attempt.exchanges for each in services_at(e.address, evidence))
-    pods = [pod for each in services for pod in selected_pods(each, evidence)]
-    for pod in filter(None, (evidence.get("Pod", target.name, target.namespace), *pods)):
+    """Yield the nodes of the target, then the peers of failed sessions, and then BGP peers."""
+    for pod in _pods_behind_target(attempt, evidence):
         yield machine_of(pod["spec"].get("nodeName") or "", evidence)
-    # A route reflector or a relay.
-    for state in evidence.nodes.values():
-        yield from (each["peer"] for each in state["sessions"] if not each["up"])
-    for state in evidence.nodes.values():
-        yield from (each["peer"] for each in state["sessions"] if each["protocol"] == "BGP")
+    for node in evidence.nodes.values():
+        for session in node["sessions"]:
+            if not session["up"]:
+                yield session["peer"]
+    # One of these may be a route reflector that withholds a route.
+    for node in evidence.nodes.values():
+        for session in node["sessions"]:
+            if session["protocol"] == "BGP":
+                yield session["peer"]
+
+
+def _pods_behind_target(attempt: Attempt, evidence: Evidence) -> Iterator[Object]:
+    """Yield the pods that the target may stand for, also those that are not ready."""
+    target = attempt.destination
+    if pod := evidence.get("Pod", target.name, target.namespace):
+        yield pod
+    first_label = target.host.partition(".")[0]
+    for service in evidence.all("Service"):
+        if service["metadata"]["name"] in (target.name, first_label):
+            yield from selected_pods(service, evidence)
+    for exchange in attempt.exchanges:
+        for service in services_at(exchange.address, evidence):
+            yield from selected_pods(service, evidence)
+
+
+def way_of(attempt: Attempt, evidence: Evidence) -> set[str]:
+    """Return the machines and pods that an attempt passed or was sent to, if it got no response."""
+    if not _lacks_response(attempt):
+        return set()
+    names = set()
+    next_hops = set()
+    for exchange in attempt.exchanges:
+        for step in exchange.steps:
+            names.add(step["node"])
+            if step["next_hop"]:
+                next_hops.add(step["next_hop"])
+
+    for address in next_hops:
+        names.add(machine_with(evidence, address))
+    for address in (attempt.client.ip, *next_hops):
+        if pod := evidence.pods_by_address.get(address):
+            names.add(pod["metadata"]["name"])
+    return names - {""}
+
+
+def _lacks_response(attempt: Attempt) -> bool:
+    """Return whether a lookup or an exchange failed before a server responded to it."""
+    if attempt.lookup and attempt.lookup.error in UNANSWERED:
+        return True
+    for exchange in attempt.exchanges:
+        if exchange.failed and not exchange.http_status and not exchange.tls_reason:
+            return True
+    return False

@@ -9,7 +9,7 @@ import pickle
 import pytest
 
 from podwire import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.causes import root_of
+from podwire.emulator.diagnosis.core.attribution import root_of
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import causing
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle

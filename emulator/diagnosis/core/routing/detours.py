@@ -1,4 +1,9 @@
-"""Joins the first hops that nodes report into whole paths, and describes their relays."""
+"""Joins the first hops that nodes report into whole detours, and describes their relays.
+
+With gossip routing, a node whose link to a target is broken sends the packets to a relay, and knows
+only that first hop.  If a sends the packets for z to b, b sends them to c, and c has no detour to
+z, the relays between a and z are b and c.  The two directions of a link can have different relays.
+"""
 
 from __future__ import annotations
 
@@ -42,23 +47,31 @@ def in_order(relays: Sequence[str]) -> str:
 def paths_around(evidence: Evidence, one: str, other: str) -> list[list[str]]:
     """Return the relays for each direction of a link that has a detour."""
     paths = relays_between(evidence, one, other), relays_between(evidence, other, one)
-    return [each for each in paths if each]
+    return [path for path in paths if path]
 
 
 def through(evidence: Evidence, links: Collection[tuple[str, str]]) -> str:
     """Return "through a and b" for the relays around links that have detours."""
-    paths = [path for link in links for path in paths_around(evidence, *link)]
-    relays = {name for path in paths for name in path}
+    paths = []
+    for link in links:
+        paths += paths_around(evidence, *link)
+    relays = set[str]().union(*paths)
+    # An order exists only if a single path has all of the relays.
     if len(links) == 1 and len(relays) == len(paths[0]):
         return f"through {in_order(paths[0])}"
     return f"through {listed(relays, 'machines')}"
 
 
 def examples(evidence: Evidence, links: Collection[tuple[str, str]]) -> list[str]:
-    """Describe the longest detour around several links; one link's cause names its relays."""
+    """Return a sentence on the longest detour around several links, if it has several relays.
+
+    A single link needs none, because its cause names the relays in their order.
+    """
     if len(links) < 2:
         return []
-    directions = [ends for link in links for ends in (link, link[::-1])]
+    directions = []
+    for one, other in links:
+        directions += [(one, other), (other, one)]
     source, target = max(directions, key=lambda ends: len(relays_between(evidence, *ends)))
     relays = relays_between(evidence, source, target)
     if len(relays) < 2:

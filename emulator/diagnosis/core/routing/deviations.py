@@ -1,4 +1,10 @@
-"""Describes kernel state that is foreign, or that is wanted and missing, with its repair."""
+"""Describes a deviation: kernel state that is foreign, or that is wanted and missing or different.
+
+Nodes report deviations as ``Mismatch`` values in two places.  ``NodeState.mismatches`` is what the
+daemons want; each one is a fault, and ``mismatches.py`` turns them into obstacles.
+``NamespaceState.deviations`` is everything else, most of it harmless, so it is described only after
+a check or a lost packet has pointed to it.
+"""
 
 from __future__ import annotations
 
@@ -6,30 +12,22 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import log_of
-from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, version_of
-from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.objects import kubectl
-from podwire.emulator.diagnosis.core.obstacle import (
-    MAX_NAMES,
-    MAX_REPAIRED,
-    Breaks,
-    Obstacle,
-    listed,
-    on_node,
-    reported,
-)
-from podwire.emulator.diagnosis.core.places import is_router, place_at
-from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
+from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, reported
+from podwire.emulator.diagnosis.core.places import place_at
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
     from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_state import Mismatch
 
-# By ``key_of``: the texts for something missing, and for something wrong.
+# By ``_topic``: the texts for something missing, and for something wrong.
 _TEXTS: Final = {
     "missing": ("{at} has lost {subject}", ""),
     "down": ("", "{at}'s device {subject} is down"),
@@ -58,7 +56,7 @@ _TEXTS: Final = {
     "foreign-rule": ("", "{at} has the stray ip rule '{found}'"),
     "foreign-address": ("", "{at} has the stray address {found} on {device}"),
 }
-# By ``key_of``, or by the last word of a sysctl.
+# By ``_topic``, or by the last word of a sysctl.
 _KINDS: Final = {
     "missing": FindingKind.DEVICE_MISSING,
     "down": FindingKind.DEVICE_DOWN,
@@ -73,11 +71,6 @@ _KINDS: Final = {
     **dict.fromkeys(("ip_default_ttl", "hop_limit"), FindingKind.TTL_EXPIRED),
     **dict.fromkeys(("icmp_echo_ignore_all", "echo_ignore_all"), FindingKind.PINGS_IGNORED),
 }
-_CONSEQUENCES: Final = {
-    "mtu": "packets that fit only the larger MTU can be lost",
-    "hairpin": "the pod {pod} cannot reach itself through a Service",
-    "rules": "packets that depend on them are not forwarded or translated",
-}
 
 
 def deviations_at(place: NetworkNamespace, evidence: Evidence) -> list[Mismatch]:
@@ -87,29 +80,37 @@ def deviations_at(place: NetworkNamespace, evidence: Evidence) -> list[Mismatch]
 
 
 def key_of(deviation: Mismatch) -> str:
-    """Return the kind of a deviation, or the aspect of a device."""
+    """Return the kind of a deviation, or for a device the aspect that differs, such as "mtu"."""
     return deviation["aspect"] or deviation["kind"]
 
 
 def is_larger_mtu(deviation: Mismatch) -> bool:
-    """Whether a device accepts larger packets than intended, which alone harms nothing."""
+    """Return whether a device accepts larger packets than intended, which alone harms nothing."""
     return key_of(deviation) == "mtu" and int(deviation["found"]) > int(deviation["wanted"])
 
 
 def _topic(deviation: Mismatch) -> str:
-    is_default = deviation["kind"] == "route" and deviation["subject"] in DEFAULT_ROUTES.values()
-    return "default" if is_default else key_of(deviation)
+    """Return the key of a deviation, or "default" for a default route."""
+    if deviation["kind"] == "route" and deviation["subject"] in DEFAULT_ROUTES.values():
+        return "default"
+    return key_of(deviation)
 
 
 def sentence(at: object, deviation: Mismatch) -> str:
-    """Return what is wrong at a machine or place, without a period."""
-    missing, wrong = _TEXTS.get(_topic(deviation), ("", ""))
-    text = (wrong if deviation["found"] else "") or missing or "{at} lacks {daemon}'s {subject}"
-    reason = f" ({deviation['reason']})" if deviation["reason"] else ""
-    return text.format(at=at, **{**deviation, "wanted": deviation["wanted"] or "empty"}) + reason
+    """Return what is wrong at a machine or in a namespace, without a period."""
+    if_missing, if_wrong = _TEXTS.get(_topic(deviation), ("", ""))
+    if deviation["found"] and if_wrong:
+        template = if_wrong
+    else:
+        template = if_missing or "{at} lacks {daemon}'s {subject}"
+    fields = {**deviation, "at": at, "wanted": deviation["wanted"] or "empty"}
+    text = template.format_map(fields)
+    if deviation["reason"]:
+        text += f" ({deviation['reason']})"
+    return text
 
 
-def _remedy(commands: str, node: str, pod: Object | None, evidence: Evidence) -> str:
+def remedy_with(commands: str, node: str, pod: Object | None, evidence: Evidence) -> str:
     """Return the remedy with these commands; without any, a pod needs a new network."""
     if commands:
         return f"Repair it: {commands}"
@@ -125,110 +126,82 @@ def _remedy(commands: str, node: str, pod: Object | None, evidence: Evidence) ->
 def describe(
     place: NetworkNamespace, deviation: Mismatch, evidence: Evidence, so: str = ""
 ) -> Finding:
-    """Return the finding for a deviation; its command also covers other machines that have it."""
-    topic = _topic(deviation)
-    kind = _KINDS.get(deviation["subject"].rpartition(".")[2] if topic == "sysctl" else topic)
-    if topic == "default" and place.is_machine:
-        kind = FindingKind.NO_DEFAULT_ROUTE
-    if topic == "mtu" and deviation["reason"]:
-        kind = FindingKind.ADDRESS_MISSING
-    elif topic == "mtu" and not is_larger_mtu(deviation):
-        so = so or f"packets over {deviation['found']} bytes can be lost while small ones pass"
-    elif topic == "default":
-        so = so or "it reaches nothing outside its own subnets"
-    others = (place_at(evidence, name) for name in evidence.nodes if name != place.node)
-    alike = [
-        e for e in others if place.is_machine and e and deviation in deviations_at(e, evidence)
-    ]
-    repair = reported(deviation["repair"])
-    commands = (str(each.command(repair)) for each in (place, *alike)[:MAX_REPAIRED] if repair)
-    remedy = _remedy(" && ".join(commands), place.node, place.pod, evidence)
-    kind = kind or FindingKind.of(f"{deviation['kind']}-mismatch")
-    found = place.finding(kind, Depth.KERNEL, sentence(place, deviation), remedy, so=so)
-    return replace(found, effects=tuple(f"{sentence(each, deviation)}." for each in alike))
+    """Return the finding for a deviation; its command also covers other machines that have it.
+
+    ``so`` is the consequence, if the caller knows one.
+    """
+    others = _other_machines_with(deviation, place, evidence)
+    commands = []
+    if repair := reported(deviation["repair"]):
+        for affected in (place, *others)[:MAX_REPAIRED]:
+            commands.append(str(affected.command(repair)))
+
+    finding = place.finding(
+        _kind(deviation, place),
+        Depth.KERNEL,
+        sentence(place, deviation),
+        remedy_with(" && ".join(commands), place.node, place.pod, evidence),
+        so=so or _default_consequence(deviation),
+    )
+    return replace(finding, effects=tuple(f"{sentence(other, deviation)}." for other in others))
 
 
-def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Add what kernels lack to the effects of ``roots``, and yield the rest."""
-    for name, node in evidence.nodes.items():
-        if not node["mismatches"] or name in evidence.starting:
+def _other_machines_with(
+    deviation: Mismatch, place: NetworkNamespace, evidence: Evidence
+) -> list[NetworkNamespace]:
+    """Return the other machines that have a machine's deviation; a pod's is never shared."""
+    if not place.is_machine:
+        return []
+    others = []
+    for name in evidence.nodes:
+        if name == place.node:
             continue
-        own = [root for root in roots if name in root.nodes or name in root.peers]
-        groups: dict[tuple[str, str], list[Mismatch]] = {}
-        changed = {each["subject"] for each in node["mismatches"] if key_of(each) == "mac"}
-        for each in node["mismatches"]:
-            if each["kind"] in ("sysctl", "route", "shadow") and is_router(evidence, name):
-                continue  # reported with the paths that it breaks
-            root = next((root for root in own if _explains(root, name, each)), None)
-            if root is not None:
-                root.deviations.append(each)
-                # What the machine itself wants is the obstacle.
-                root.add_effects([f"{sentence(name, each)}."] * (each["daemon"] != "node"))
-            elif each["kind"] == "neighbour" and each.get("device") in changed:
-                # A new MAC address flushes a device's neighbors.
-                groups.setdefault(("mac", each["device"]), []).append(each)
-            else:
-                subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
-                if each["kind"] == "shadow":
-                    subject = each["found"]
-                groups.setdefault((key_of(each), subject), []).append(each)
-        yield from (_obstacle(evidence, name, each) for each in groups.values())
+        other = place_at(evidence, name)
+        if other and deviation in deviations_at(other, evidence):
+            others.append(other)
+    return others
+
+
+def _kind(deviation: Mismatch, place: NetworkNamespace) -> FindingKind:
+    topic = _topic(deviation)
+    if topic == "default" and place.is_machine:
+        return FindingKind.NO_DEFAULT_ROUTE
+    if topic == "mtu" and deviation["reason"]:
+        # An MTU has a reason if it is so small that the device has lost its IPv6 addresses.
+        return FindingKind.ADDRESS_MISSING
+    if topic == "sysctl":
+        topic = deviation["subject"].rpartition(".")[2]
+    return _KINDS.get(topic) or FindingKind.of(f"{deviation['kind']}-mismatch")
+
+
+def _default_consequence(deviation: Mismatch) -> str:
+    topic = _topic(deviation)
+    if topic == "mtu" and not deviation["reason"] and not is_larger_mtu(deviation):
+        return f"packets over {deviation['found']} bytes can be lost while small ones pass"
+    if topic == "default":
+        return "it reaches nothing outside its own subnets"
+    return ""
 
 
 def obstacle_for(
     place: NetworkNamespace, deviation: Mismatch, found: Sequence[Obstacle]
 ) -> Obstacle | None:
-    """Return the obstacle that already reports or explains a deviation, or None."""
-
-    def is_same(other: Mismatch) -> bool:
-        if not place.is_machine:  # the two ends of a veth go together
-            is_gone = deviation["aspect"] == other["aspect"] == "missing"
-            return is_gone and other["pod"] in place.state.get("assigned", ())
-        is_shadow = other["kind"] == "shadow" and other["repair"] == deviation["repair"]
-        return is_shadow or other == deviation
-
-    own = (each for each in found if place.node in each.nodes or place.node in each.peers)
-    return next((each for each in own if any(map(is_same, each.deviations))), None)
+    """Return the first of the obstacles ``found`` that reports or explains a deviation, or None."""
+    for obstacle in found:
+        if not obstacle.involves(place.node):
+            continue
+        for known in obstacle.deviations:
+            if _is_same_fault(place, deviation, known):
+                return obstacle
+    return None
 
 
-def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
-    """Return whether an obstacle is why a daemon's state is not in a node's kernel."""
-    if root.daemon:
-        return root.daemon == mismatch["daemon"]
-    if root.finding.kind in (FindingKind.NIC_DOWN, FindingKind.NIC_ADDRESS):
-        return name in root.nodes and (mismatch["daemon"] == "node" or mismatch["kind"] == "route")
-    # The kernel rejected what an unworkable setting made the daemon want.
-    return root.finding.depth is Depth.CONFIGURATION and bool(mismatch["reason"]) and not root.pods
-
-
-def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obstacle:
-    # Without kube-proxy's rules, a client fails first.
-    first, *others = sorted(group, key=lambda each: each["daemon"] != "kube-proxy")
-    key, daemon = key_of(first), first["daemon"]
-    peers = frozenset(each["peer"] for each in group) - {""}
-    # A pod's device is known by one of its addresses, in both versions.
-    view = evidence.of_version(version_of(first["pod"])) if first["pod"] else evidence
-    pod = view.pods_by_address.get(first["pod"])
-    pod_name = pod["metadata"]["name"] if pod else first["pod"]
-    breaks, consequence = Breaks.PODS, "its pods and those on other nodes cannot communicate"
-    if daemon == "kube-proxy" and key == "rules":
-        breaks, consequence = Breaks.SERVICES, "connections to Services fail there"
-    elif key in _CONSEQUENCES:
-        breaks, consequence = Breaks.NOTHING, _CONSEQUENCES[key].format(pod=pod_name)
-    elif any(first["subject"] == sysctl for sysctl, _ in BRIDGE_FILTERING_OF.values()):
-        breaks, consequence = Breaks.NOTHING, "replies between its pods bypass Service translation"
-    elif pod_name:
-        breaks, consequence = Breaks.NOTHING, f"the pod {pod_name} is unreachable"
-    elif peers:
-        consequence = f"it cannot reach the pods on {listed(peers)}"
-    repairs = [e["repair"] for e in (first, *others) if e["repair"] and key_of(e) == key]
-    is_restartable = key != "shadow" and daemon in evidence.nodes[name]["daemons"]
-    if is_restartable and len(set(repairs)) > MAX_NAMES:
-        repairs = [f"systemctl restart {daemon}"]
-    remedy = _remedy(on_node(name, map(reported, repairs[:MAX_REPAIRED])), name, pod, evidence)
-    kind, cause = FindingKind.of(f"{first['kind']}-mismatch"), sentence(name, first)
-    peer = first["peer"] if len(peers) == 1 else ""
-    finding = about_machine(kind, Depth.KERNEL, name, cause, remedy, peer, consequence)
-    finding = replace(finding, effects=tuple(f"{sentence(name, each)}." for each in others))
-    finding = replace(finding, is_note=all(map(is_larger_mtu, group)))
-    return Obstacle(finding, breaks, frozenset([name]), peers, deviations=[*group])
+def _is_same_fault(place: NetworkNamespace, deviation: Mismatch, known: Mismatch) -> bool:
+    """Return whether a deviation in a namespace is the fault that its machine has ``known``."""
+    if not place.is_machine:
+        # The two ends of a veth disappear together.
+        are_both_gone = deviation["aspect"] == known["aspect"] == "missing"
+        return are_both_gone and known["pod"] in place.state.get("assigned", ())
+    # A foreign route is also reported as the shadow of each wanted route that it overrides.
+    is_shadow = known["kind"] == "shadow" and known["repair"] == deviation["repair"]
+    return is_shadow or known == deviation

@@ -1,9 +1,15 @@
-"""Turns the traffic that firewalls block into one finding for each set of related rules."""
+"""Turns the traffic that firewalls block into one finding for each set of related rules.
+
+Each node evaluates its own firewall for the traffic that its daemons need, and reports a
+``Blocked`` entry for each purpose, port and rule.  One rule can block several purposes, and one
+purpose can be blocked by several rules, such as one in INPUT and one in OUTPUT.  Entries that are
+connected in either way form a group, so that a single remedy lets all of their traffic pass.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
@@ -17,122 +23,187 @@ from podwire.emulator.diagnosis.core.obstacle import (
     listed,
     on_node,
     reported,
+    sole,
 )
 from podwire.emulator.net.rule_text import parse_rule
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Container, Iterable, Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import Blocked, Tunnel
+    from podwire.emulator.host.control.node_state import Blocked, NodeState
+
+
+class _Impact(NamedTuple):
+    breaks: Breaks
+    consequence: str
+
 
 # By ``Blocked.affects``, the most serious first.
-_EFFECTS: Final = {
-    "pods": (Breaks.PODS, "no traffic passes between its pods and those on {peers}"),
-    "forwarding": (Breaks.NOTHING, "such connections to or from its pods fail"),
-    "transit": (Breaks.NOTHING, "such packets are lost if their path leads through it"),
-    "api": (Breaks.SERVICES | Breaks.KUBELET, "its rules for Services and its pods are outdated"),
-    "routes": (Breaks.ROUTES, "it cannot reliably exchange routes with {peers}"),
-    "node-ports": (Breaks.NOTHING, "clients cannot reach Services at this node's address"),
-    "kubelet": (Breaks.NOTHING, "a real API server could not fetch logs or run commands there"),
+_IMPACTS: Final = {
+    "pods": _Impact(Breaks.PODS, "no traffic passes between its pods and those on {peers}"),
+    "forwarding": _Impact(Breaks.NOTHING, "such connections to or from its pods fail"),
+    "transit": _Impact(Breaks.NOTHING, "such packets are lost if their path leads through it"),
+    "api": _Impact(
+        Breaks.SERVICES | Breaks.KUBELET, "its rules for Services and its pods are outdated"
+    ),
+    "routes": _Impact(Breaks.ROUTES, "it cannot reliably exchange routes with {peers}"),
+    "node-ports": _Impact(Breaks.NOTHING, "clients cannot reach Services at this node's address"),
+    "kubelet": _Impact(
+        Breaks.NOTHING, "a real API server could not fetch logs or run commands there"
+    ),
 }
+# The values of ``Blocked.affects`` whose traffic is exchanged with the API server.
+_WITH_API_SERVER: Final = ("api", "kubelet")
 
 
 def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each group of related rules; nodes with equal rules share it."""
-    alike: dict[str, tuple[list[str], list[Blocked]]] = {}
-    tunnels = {_transport(each) for node in evidence.nodes.values() for each in node["tunnels"]}
+    tunnels = _tunnels_in_use(evidence)
+    # Both are keyed by the text of a group, because its entries are not hashable.
+    groups: dict[str, list[Blocked]] = {}
+    names: dict[str, list[str]] = {}
     for name, node in evidence.nodes.items():
-        # A router does not know which tunnels the nodes use.
-        needed = [
-            each
-            for each in node["blocked"]
-            if each["affects"] != "transit"
-            or each["protocol"] == "tcp"
-            or (each["protocol"], each["port"]) in tunnels
-        ]
+        needed = [entry for entry in node["blocked"] if _is_needed(entry, tunnels)]
         for group in _related(needed):
-            alike.setdefault(repr(group), ([], group))[0].append(name)
-    for names, group in alike.values():
-        yield _obstacle(evidence, names, group)
+            key = repr(group)
+            groups.setdefault(key, group)
+            names.setdefault(key, []).append(name)
+    for key, group in groups.items():
+        yield _obstacle(evidence, names[key], group)
 
 
-def _transport(tunnel: Tunnel) -> tuple[str, int]:
-    return ("udp", tunnel["port"]) if tunnel["port"] else (tunnel["kind"], 0)
+def _tunnels_in_use(evidence: Evidence) -> set[tuple[str, int]]:
+    """Return the protocol and the port of each tunnel between nodes."""
+    transports = set()
+    for node in evidence.nodes.values():
+        for tunnel in node["tunnels"]:
+            protocol = "udp" if tunnel["port"] else tunnel["kind"]
+            transports.add((protocol, tunnel["port"]))
+    return transports
 
 
-def _related(blocked: Sequence[Blocked]) -> list[list[Blocked]]:
+def _is_needed(entry: Blocked, tunnels: Container[tuple[str, int]]) -> bool:
+    """Return whether the cluster has this traffic; a router reports every kind of tunnel."""
+    if entry["affects"] != "transit" or entry["protocol"] == "tcp":
+        return True
+    return (entry["protocol"], entry["port"]) in tunnels
+
+
+def _related(entries: Iterable[Blocked]) -> list[list[Blocked]]:
     """Group the entries that are connected by a common rule or purpose."""
     groups: list[list[Blocked]] = []
-    for each in blocked:
-        joined, apart = [], []
+    for entry in entries:
+        # A new entry joins all groups that it is related to into one.
+        joined, separate = [], []
         for group in groups:
-            if any(o["rule"] == each["rule"] or o["purpose"] == each["purpose"] for o in group):
+            if any(_are_related(entry, member) for member in group):
                 joined += group
             else:
-                apart.append(group)
-        groups = [*apart, [*joined, each]]
+                separate.append(group)
+        groups = [*separate, [*joined, entry]]
     return groups
 
 
-def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) -> Obstacle:
-    name = names[0]
-    group = sorted(group, key=lambda each: list(_EFFECTS).index(each["affects"]))
+def _are_related(one: Blocked, other: Blocked) -> bool:
+    return one["rule"] == other["rule"] or one["purpose"] == other["purpose"]
+
+
+def _obstacle(evidence: Evidence, names: Sequence[str], group: Sequence[Blocked]) -> Obstacle:
+    """Return the obstacle of a group of entries that each of the machines ``names`` reports."""
+    by_seriousness = list(_IMPACTS)
+    group = sorted(group, key=lambda entry: by_seriousness.index(entry["affects"]))
+    worst = group[0]
+
     by_purpose: dict[str, list[Blocked]] = {}
-    for each in group:
-        by_purpose.setdefault(each["purpose"], []).append(each)
-    traffic = [*map(_traffic, by_purpose.values())]
-    shown, hidden = traffic, []
-    if len(traffic) >= MAX_NAMES:
-        shown, hidden = [traffic[0], "other traffic"], traffic[1:]
-    peers = {peer for each in group for peer in _peers(evidence, each)}
-    is_general = any(not each["peers"] for each in by_purpose[group[0]["purpose"]])
-    rules = [*map(parse_rule, dict.fromkeys(each["rule"] for each in group))]
-    verb = "rejects" if all(each.rejects for each in rules) else "drops"
-    places = phrases.listed(each.place for each in rules)
-    where = f"by the policy of {places}" if all(e.is_policy for e in rules) else f"in {places}"
-    firewall = f"On {listed(names)}, the firewall" if names[1:] else f"{name}'s firewall"
-    cause = f"{firewall} {verb} {phrases.listed(shown)} {where}"
-    so = _EFFECTS[group[0]["affects"]][1].format(
-        peers="other nodes" if is_general else listed(peers)
-    )
-    protocol, sessions = group[0].get("session"), evidence.nodes[name]["sessions"]
-    if any(each["protocol"] == protocol and not each["up"] for each in sessions):
-        so += f": {protocol} sessions are down"
-    repairs = [reported(each["repair"]) for each in group]
-    commands = " && ".join(on_node(each, repairs) for each in names[:MAX_REPAIRED])
-    rest = f" (here for {MAX_REPAIRED} of {len(names)} machines)" if names[MAX_REPAIRED:] else ""
-    remedy = f"Let this traffic pass{rest}: {commands}"
-    peer = min(peers) if not is_general and len(peers) == 1 else ""
-    finding = about_machine(
-        FindingKind.FIREWALL_DROP, Depth.FIREWALL, name, cause, remedy, peer, so
-    )
-    finding = replace(finding, effects=tuple(f"It also blocks {each}." for each in hidden))
+    peers: set[str] = set()
     breaks = Breaks.NOTHING
-    for each in group:
-        breaks |= _EFFECTS[each["affects"]][0]
-    is_transit = any(each["affects"] == "transit" for each in group)
-    return Obstacle(finding, breaks, frozenset(names), frozenset(peers), filters_transit=is_transit)
+    for entry in group:
+        by_purpose.setdefault(entry["purpose"], []).append(entry)
+        peers.update(_peers(evidence, entry))
+        breaks |= _IMPACTS[entry["affects"]].breaks
+
+    traffic = [_traffic(entries) for entries in by_purpose.values()]
+    effects: tuple[str, ...] = ()
+    if len(traffic) >= MAX_NAMES:
+        effects = tuple(f"It also blocks {other}." for other in traffic[1:])
+        traffic = [traffic[0], "other traffic"]
+
+    if all(entry["peers"] for entry in by_purpose[worst["purpose"]]):
+        peer_names, peer = listed(peers), sole(peers)
+    else:
+        peer_names, peer = "other nodes", ""
+
+    finding = about_machine(
+        FindingKind.FIREWALL_DROP,
+        Depth.FIREWALL,
+        names[0],
+        problem=_problem(names, group, traffic),
+        so=_consequence(worst, evidence.nodes[names[0]], peer_names),
+        remedy=_remedy(names, group),
+        peer=peer,
+    )
+    return Obstacle(
+        replace(finding, effects=effects),
+        breaks,
+        nodes=frozenset(names),
+        peers=frozenset(peers),
+        filters_transit=any(entry["affects"] == "transit" for entry in group),
+    )
 
 
-def _peers(evidence: Evidence, blocked: Blocked) -> Sequence[str]:
-    if blocked["affects"] in ("api", "kubelet"):
+def _problem(names: Sequence[str], group: Sequence[Blocked], traffic: Sequence[str]) -> str:
+    """Return a sentence such as "node-0's firewall drops BGP (TCP port 179) in INPUT"."""
+    rules = [parse_rule(entry["rule"]) for entry in group]
+    firewall = f"{names[0]}'s firewall" if len(names) == 1 else f"On {listed(names)}, the firewall"
+    verb = "rejects" if all(rule.rejects for rule in rules) else "drops"
+    preposition = "by the policy of" if all(rule.is_policy for rule in rules) else "in"
+    chains = phrases.listed(rule.place for rule in rules)
+    return f"{firewall} {verb} {phrases.listed(traffic)} {preposition} {chains}"
+
+
+def _consequence(entry: Blocked, node: NodeState, peer_names: str) -> str:
+    """Return a clause on what fails without an entry's traffic."""
+    consequence = _IMPACTS[entry["affects"]].consequence.format(peers=peer_names)
+    protocol = entry.get("session")
+    for session in node["sessions"]:
+        if session["protocol"] == protocol and not session["up"]:
+            return f"{consequence}: {protocol} sessions are down"
+    return consequence
+
+
+def _remedy(names: Sequence[str], group: Sequence[Blocked]) -> str:
+    action = "Let this traffic pass"
+    if len(names) > MAX_REPAIRED:
+        action += f" (here for {MAX_REPAIRED} of {len(names)} machines)"
+    repairs = [reported(entry["repair"]) for entry in group]
+    commands = [on_node(name, repairs) for name in names[:MAX_REPAIRED]]
+    return f"{action}: {' && '.join(commands)}"
+
+
+def _peers(evidence: Evidence, entry: Blocked) -> Sequence[str]:
+    """Return the machines at the other end of an entry's traffic."""
+    if entry["affects"] in _WITH_API_SERVER:
         return [API_SERVER]
-    if blocked["purpose"] == ETCD:
+    if entry["purpose"] == ETCD:
         return [ETCD]
-    return blocked["peers"] or [*evidence.nodes]
+    return entry["peers"] or [*evidence.nodes]
 
 
-def _traffic(group: Sequence[Blocked]) -> str:
-    """Describe the entries of one purpose, such as "BGP (TCP port 179)"."""
-    first = group[0]
+def _traffic(entries: Sequence[Blocked]) -> str:
+    """Return a phrase for the entries of one purpose, such as "BGP (TCP port 179)"."""
+    first = entries[0]
     purpose = first["purpose"]
-    if first["affects"] in ("api", "kubelet") or purpose == ETCD:
+    if first["affects"] in _WITH_API_SERVER or purpose == ETCD:
         purpose = f"traffic with {purpose}"
     if first["protocol"] == "ipip":
         return f"{purpose} (protocol 4)"
-    if not all(each["port"] for each in group):
-        return purpose
-    protocols = phrases.listed(sorted(each["protocol"].upper() for each in group))
-    ports = {str(each["port"]) for each in group}
-    return f"{purpose} ({protocols} port{'s' if len(ports) > 1 else ''} {listed(ports, 'ports')})"
+
+    protocols, ports = set(), set()
+    for entry in entries:
+        if not entry["port"]:
+            return purpose
+        protocols.add(entry["protocol"].upper())
+        ports.add(str(entry["port"]))
+    noun = "port" if len(ports) == 1 else "ports"
+    return f"{purpose} ({phrases.listed(sorted(protocols))} {noun} {listed(ports, 'ports')})"

@@ -1,4 +1,8 @@
-"""Attributes the broken links that routing daemons report to obstacles, or reports them alone."""
+"""Attributes the broken links that routing daemons report to obstacles, or reports them alone.
+
+A gossip daemon probes its links, and reports a problem of ``LINK_PROBLEMS`` for each one that
+fails.  It does not know why.  Usually a known obstacle, such as a firewall, explains the report.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +32,8 @@ _PLURAL_PROBLEMS: Final = {
     "lossy": "lose many packets",
     _NO_TUNNEL: "pass probes but no tunnel packets",
 }
+# Any other problem breaks both the traffic of pods and the exchange of routes.
+_BREAKS: Final = {_NO_TUNNEL: Breaks.PODS, _NO_FORWARDING: Breaks.NOTHING}
 _SHOW_SETTINGS: Final = ("sh", "-c", "iptables-save -c; ip route")
 
 
@@ -38,43 +44,52 @@ class _Report(NamedTuple):
     peer: str
     problem: str
 
-    @property
-    def link(self) -> Link:
-        return link_between(self.node, self.peer)
 
-
-def reported_links(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Add the reported links to the effects of ``roots``, and yield the unexplained ones."""
+def reported_links(evidence: Evidence, roots: Sequence[Obstacle]) -> list[Obstacle]:
+    """Add the reported links to the effects of ``roots``, and return the unexplained ones."""
+    # By the index of the root and the problem.
     explained: dict[tuple[int, str], list[_Report]] = {}
     unexplained: dict[str, list[_Report]] = {}
     for report in _reports(evidence):
-        at = next((at for at, root in enumerate(roots) if _explains(root, report)), None)
-        if at is None:
+        index = _index_of_cause(roots, report)
+        if index is None:
             unexplained.setdefault(report.problem, []).append(report)
-        elif not roots[at].is_physical:
-            # The finding about a failed machine or link already says as much.
-            explained.setdefault((at, report.problem), []).append(report)
-    for (at, _), reports in explained.items():
-        _add_to_root(roots[at], reports, evidence)
+        elif not roots[index].is_physical:
+            # The finding about a failed machine or link already states that it passes no packet.
+            explained.setdefault((index, report.problem), []).append(report)
+
+    for (index, _), reports in explained.items():
+        _add_to_root(roots[index], reports, evidence)
+    obstacles: list[Obstacle] = []
     for reports in unexplained.values():
-        yield from _obstacles(reports, evidence)
+        obstacles += _obstacles(reports, evidence)
+    return obstacles
 
 
 def _reports(evidence: Evidence) -> Iterator[_Report]:
     """Yield the problems between running machines, except those of a qdisc: it has a finding."""
-    unaffected = {
-        name
-        for name, node in evidence.nodes.items()
-        if name not in evidence.starting
-        if not any(map(earlier_releases.qdisc_loses, node["namespaces"][0]["devices"]))
-    }
+    examined = set()
+    for name, node in evidence.nodes.items():
+        devices = node["namespaces"][0]["devices"]
+        if name not in evidence.starting and not any(map(earlier_releases.qdisc_loses, devices)):
+            examined.add(name)
+
     for name, node in evidence.nodes.items():
         for peer, problem in node.get("link_problems", {}).items():
-            if name in unaffected and peer in unaffected:
+            if name in examined and peer in examined:
                 yield _Report(name, peer, problem)
 
 
+def _index_of_cause(roots: Sequence[Obstacle], report: _Report) -> int | None:
+    """Return the index of the first obstacle that explains a report, or None."""
+    for index, root in enumerate(roots):
+        if _explains(root, report):
+            return index
+    return None
+
+
 def _explains(root: Obstacle, report: _Report) -> bool:
+    """Return whether an obstacle can be why a daemon reports a link."""
     if root.finding.is_note or not root.separates(report.node, report.peer):
         return False
     if report.problem == _NO_FORWARDING:
@@ -85,86 +100,106 @@ def _explains(root: Obstacle, report: _Report) -> bool:
     if root.is_physical or root.filters_transit:
         return True
     if root.finding.kind == FindingKind.DAEMON_SLOW:
+        # A slow routing daemon responds too late to probes.
         return root.daemon not in ("kubelet", "kube-proxy")
     return bool(root.breaks & (Breaks.PODS | Breaks.ROUTES))
 
 
 def _add_to_root(root: Obstacle, reports: Sequence[_Report], evidence: Evidence) -> None:
-    """State that an obstacle breaks links; if all of them have a detour, pods are unaffected."""
-    extent = in_link_order({link_between(*ends) for ends in product(root.nodes, root.peers)})
-    is_firewall = root.finding.depth is Depth.FIREWALL
-    if is_firewall and extent and all(detours.paths_around(evidence, *each) for each in extent):
-        root.finding = causing(root.finding, _rerouted(extent, evidence))
-        root.is_bypassed = True
-        root.add_effects([f"{_problem(reports)}.", *detours.examples(evidence, extent)])
-    else:
-        root.add_effects([_finding(reports, evidence).cause])
+    """State that an obstacle breaks links; a firewall is bypassed if all of them have a detour."""
+    if root.finding.depth is Depth.FIREWALL:
+        blocked = in_link_order({link_between(*ends) for ends in product(root.nodes, root.peers)})
+        if blocked and all(detours.paths_around(evidence, *link) for link in blocked):
+            root.finding = causing(root.finding, _describe_detours(blocked, evidence))
+            root.is_bypassed = True
+            root.add_effects([f"{_problem(reports)}.", *detours.examples(evidence, blocked)])
+            return
+    root.add_effects([_finding(reports, evidence).cause])
 
 
 def _obstacles(reports: Sequence[_Report], evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the obstacles for the reports of one problem; they share a finding."""
-    finding, links = _finding(reports, evidence), _links(reports)
-    problem = reports[0].problem
-    breaks = Breaks.PODS if problem == _NO_TUNNEL else Breaks.PODS | Breaks.ROUTES
-    if problem == _NO_FORWARDING:
-        breaks = Breaks.NOTHING
-    bypassed = {link: bool(detours.paths_around(evidence, *link)) for link in links}
-    for is_bypassed in (False, True):
-        for near, far in sides(link for link in links if bypassed[link] == is_bypassed):
-            yield Obstacle(finding, breaks, near, far, is_bypassed=is_bypassed)
+    finding = _finding(reports, evidence)
+    breaks = _BREAKS.get(reports[0].problem, Breaks.PODS | Breaks.ROUTES)
+    in_use, bypassed = [], []
+    for link in _links(reports):
+        if detours.paths_around(evidence, *link):
+            bypassed.append(link)
+        else:
+            in_use.append(link)
+    for near, far in sides(in_use):
+        yield Obstacle(finding, breaks, near, far)
+    for near, far in sides(bypassed):
+        yield Obstacle(finding, breaks, near, far, is_bypassed=True)
 
 
 def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
+    """Return the finding for the reports of one problem."""
     links = _links(reports)
-    # The subject stays the same when the other end reports the link too.
-    node, peer = links[0]
     if reports[0].problem == _NO_FORWARDING:
-        node, peer = min((each.peer, each.node) for each in reports)
-        so = "detours avoid it if they can"
+        # The subject is the relay, and not the node that reports it.
+        node, peer = min((report.peer, report.node) for report in reports)
+        consequence = "detours avoid it if they can"
         remedy = f"Check the relay's firewall and routes: {on_node(node, [_SHOW_SETTINGS])}"
     else:
-        so = _consequence(reports[0].problem, links, evidence)
-        commands = " && ".join(on_node(end, [_SHOW_SETTINGS]) for end in (node, peer))
+        # The subject stays the same when the other end reports the link too.
+        node, peer = links[0]
+        consequence = _consequence(reports[0].problem, links, evidence)
         remedy = (
             "If the link was just repaired, wait until it is probed again; otherwise check the "
-            f"firewalls and routes of both ends: {commands}"
+            "firewalls and routes of both ends: "
+            f"{on_node(node, [_SHOW_SETTINGS])} && {on_node(peer, [_SHOW_SETTINGS])}"
         )
-    kind, peer = FindingKind.LINK_BROKEN, "" if links[1:] else peer
-    finding = about_machine(kind, Depth.SESSION, node, _problem(reports), remedy, peer, so)
+
+    finding = about_machine(
+        FindingKind.LINK_BROKEN,
+        Depth.SESSION,
+        node,
+        problem=_problem(reports),
+        so=consequence,
+        remedy=remedy,
+        peer=peer if len(links) == 1 else "",
+    )
     return replace(finding, effects=tuple(detours.examples(evidence, links)))
 
 
 def _links(reports: Sequence[_Report]) -> list[Link]:
-    return in_link_order({each.link for each in reports})
+    """Return each reported link once, in order."""
+    return in_link_order({link_between(report.node, report.peer) for report in reports})
 
 
 def _problem(reports: Sequence[_Report]) -> str:
-    """Return what the reports of one problem say, as a sentence without a period."""
-    problem, links = reports[0].problem, _links(reports)
+    """Return what the reports of one problem state, as a sentence without a period."""
+    problem = reports[0].problem
     if problem == _NO_FORWARDING:
-        relays = {each.peer for each in reports}
+        relays = {report.peer for report in reports}
+        senders = {report.node for report in reports}
         verb = "does" if len(relays) == 1 else "do"
-        senders = listed({each.node for each in reports})
-        return f"{listed(relays)} {verb} not forward the packets of {senders}"
-    if links[1:]:
-        return f"{summary(links)} {_PLURAL_PROBLEMS.get(problem, f'are reported as {problem}')}"
+        return f"{listed(relays)} {verb} not forward the packets of {listed(senders)}"
+
+    links = _links(reports)
+    if len(links) > 1:
+        predicate = _PLURAL_PROBLEMS.get(problem, f"are reported as {problem}")
+        return f"{summary(links)} {predicate}"
+    one, other = links[0]
     predicate = LINK_PROBLEMS.get(problem, f"is reported as {problem}")
-    return f"The link between {links[0][0]} and {links[0][1]} {predicate}"
+    return f"The link between {one} and {other} {predicate}"
 
 
 def _consequence(problem: str, links: Sequence[Link], evidence: Evidence) -> str:
+    """Return a clause on what happens to the traffic of pods on broken links."""
     if any(detours.paths_around(evidence, *link) for link in links):
-        return _rerouted(links, evidence)
+        return _describe_detours(links, evidence)
     if problem == _NO_TUNNEL:
         return "the pods' packets are lost there, as no detour exists"
     # What drops the probes, such as a rule for their port, need not affect the pods' packets.
     return "the nodes look for a detour; none exists, and the pods' packets take the direct path"
 
 
-def _rerouted(links: Sequence[Link], evidence: Evidence) -> str:
-    """Describe the detours around links, at least one of which has one."""
+def _describe_detours(links: Sequence[Link], evidence: Evidence) -> str:
+    """Return a clause on the detours around links, at least one of which has one."""
     bypassed = [link for link in links if detours.paths_around(evidence, *link)]
-    rerouted = f"the pods' packets go {detours.through(evidence, bypassed)}"
+    clause = f"the pods' packets go {detours.through(evidence, bypassed)}"
     if len(bypassed) < len(links):
-        return f"{rerouted}, but {len(links) - len(bypassed)} of the links have no detour"
-    return rerouted
+        clause += f", but {len(links) - len(bypassed)} of the links have no detour"
+    return clause

@@ -1,4 +1,9 @@
-"""Finds the failed daemons without which cut links have no detour."""
+"""Finds the failed daemons without which cut links have no detour.
+
+Suppose that the link between a and c is cut, and b relays their packets.  If b's gossip daemon then
+fails, a and c lose each other.  By depth, the cut would be listed first, although the cluster had
+coped with it.  The daemon's obstacle is therefore moved above it.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +13,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.obstacle import Breaks, listed
 from podwire.emulator.diagnosis.core.routing import detours
+from podwire.emulator.diagnosis.core.routing.links import cut_peers
 from podwire.emulator.diagnosis.core.routing.membership import connected_parts
 
 if TYPE_CHECKING:
@@ -19,31 +25,37 @@ if TYPE_CHECKING:
 
 def promote_failed_relays(evidence: Evidence, roots: Sequence[Obstacle]) -> None:
     """Rank the failed daemon of an indispensable relay like a failed machine, above the cuts."""
-    daemons = {
-        name: node["member_list"]["daemon"]
-        for name, node in evidence.nodes.items()
-        if "member_list" in node and node["member_list"].get("relays")
-    }
+    daemon_by_relay = {}
+    for name, node in evidence.nodes.items():
+        member_list = node.get("member_list")
+        if member_list and member_list.get("relays"):
+            daemon_by_relay[name] = member_list["daemon"]
+
     for root in roots:
-        is_relay = all(daemons.get(name) == root.daemon for name in root.nodes)
-        if not (is_relay and root.finding.depth is Depth.DAEMON and Breaks.ROUTES in root.breaks):
+        if root.finding.depth is not Depth.DAEMON or Breaks.ROUTES not in root.breaks:
             continue
-        for part in _parts(evidence, daemons.keys()):
-            pieces = _parts(evidence, {*part} - root.nodes)
-            if pieces[1:] and not detours.paths_around(evidence, pieces[0][0], pieces[1][0]):
-                root.finding = replace(root.finding, depth=Depth.MACHINE)
-                near, far = map(listed, pieces[:2])
-                root.add_effects([f"No other relay connects {near} with {far}."])
+        if all(daemon_by_relay.get(name) == root.daemon for name in root.nodes):
+            _promote_if_indispensable(root, daemon_by_relay.keys(), evidence)
+
+
+def _promote_if_indispensable(root: Obstacle, relays: Collection[str], evidence: Evidence) -> None:
+    """Promote an obstacle if a connected group of relays falls apart without its nodes."""
+    for part in _parts(evidence, relays):
+        fragments = _parts(evidence, set(part) - root.nodes)
+        if len(fragments) < 2:
+            continue
+        near, far = fragments[:2]
+        # A detour that is still installed keeps working without its daemon.
+        if not detours.paths_around(evidence, near[0], far[0]):
+            root.finding = replace(root.finding, depth=Depth.MACHINE)
+            root.add_effects([f"No other relay connects {listed(near)} with {listed(far)}."])
 
 
 def _parts(evidence: Evidence, names: Collection[str]) -> list[list[str]]:
     """Return the groups of these nodes that are connected by links that are not cut."""
-    cut = [
-        (name, peer)
-        for name in names
-        for link in evidence.nodes[name]["links"]
-        if link["loss"] == 100
-        for peer in link["peers"]
-        if peer in names
-    ]
+    cut = []
+    for name in names:
+        for peer in cut_peers(evidence.nodes[name]):
+            if peer in names:
+                cut.append((name, peer))
     return connected_parts(names, cut)

@@ -1,4 +1,8 @@
-"""Finds the pods that the network plugin fails to connect."""
+"""Finds the pods that the network plugin fails to connect.
+
+A pod's *sandbox* is its network namespace.  While the kubelet cannot create one, the pod stays in
+ContainerCreating, and its events have the plugin's error.
+"""
 
 from __future__ import annotations
 
@@ -27,27 +31,34 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.node_state import Misconfigured
 
-# What the IPAM plugins say when their range is full.
+# The errors of the IPAM plugins when their range is full.
 _EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assigned 0 out of")
 
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
-    """Yield the nodes on which the network plugin fails to connect pods."""
+    """Yield an obstacle for each node on which the network plugin fails to connect pods."""
     waiting: dict[tuple[str, bool], list[Object]] = {}
     for pod in evidence.all("Pod"):
-        if _needs_sandbox(pod) and (message := _sandbox_error(pod, evidence)):
-            group = pod["spec"].get("nodeName", ""), bool(_EXHAUSTED.search(message))
-            waiting.setdefault(group, []).append(pod)
-    for (node, is_full), pods in waiting.items():
-        pods.sort(key=lambda pod: (namespace_of(pod), name_of(pod)))
-        finding = (_no_free_address if is_full else _plugin_failure)(node, pods, evidence)
-        reported = evidence.nodes[node]["misconfigurations"] if node in evidence.nodes else []
-        for each in reported:
-            if each["kind"] == FindingKind.NO_POD_NETWORK:
-                finding = _finding(finding.kind, node, each["cause"], remedy_for(each), pods)
-        keys = frozenset((namespace_of(pod), name_of(pod)) for pod in pods)
-        yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=keys)
+        if _needs_sandbox(pod) and (error := _sandbox_error(pod, evidence)):
+            node = pod["spec"].get("nodeName", "")
+            is_exhausted = bool(_EXHAUSTED.search(error))
+            waiting.setdefault((node, is_exhausted), []).append(pod)
+
+    for (node, is_exhausted), pods in waiting.items():
+        pods.sort(key=_key)
+        if is_exhausted:
+            finding = _no_free_address(node, pods, evidence)
+        else:
+            finding = _plugin_failure(node, pods, evidence)
+        if setting := _responsible_setting(node, evidence):
+            finding = _finding(finding.kind, node, setting["cause"], remedy_for(setting), pods)
+        yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(map(_key, pods)))
+
+
+def _key(pod: Object) -> tuple[str, str]:
+    return namespace_of(pod), name_of(pod)
 
 
 def _needs_sandbox(pod: Object) -> bool:
@@ -55,46 +66,75 @@ def _needs_sandbox(pod: Object) -> bool:
 
 
 def _sandbox_error(pod: Object, evidence: Evidence) -> str:
+    """Return the latest error of the creation of a pod's sandbox on one line, or ""."""
     return " ".join(last_warning(pod, evidence, "FailedCreatePodSandBox").split())
 
 
+def _responsible_setting(node: str, evidence: Evidence) -> Misconfigured | None:
+    """Return the last setting that a node reports as the reason why its pods get no network."""
+    if node not in evidence.nodes:
+        return None
+    for setting in reversed(evidence.nodes[node]["misconfigurations"]):
+        if setting["kind"] == FindingKind.NO_POD_NETWORK:
+            return setting
+    return None
+
+
 def _no_free_address(node: str, pods: Sequence[Object], evidence: Evidence) -> Finding:
-    if exhausted := subnets.exhausted_range(evidence):
-        if sharing := subnets.describe_sharing(exhausted, node):
-            return with_effect(sharing, f"{_fate(pods)}.")
-        cause = f"{node} has no free pod address and cannot claim a subnet: {exhausted.summary}."
-        remedy = subnets.remedy_for_waiting(exhausted, pods)
-    else:
-        own = evidence.nodes[node]["subnets"] if node in evidence.nodes else []
-        pool = f"subnet {own[0]}" if len(own) == 1 else "address pool"
+    exhausted = subnets.exhausted_range(evidence)
+    if exhausted is None:
+        own_subnets = evidence.nodes[node]["subnets"] if node in evidence.nodes else []
+        pool = f"subnet {own_subnets[0]}" if len(own_subnets) == 1 else "address pool"
         cause = f"{node}'s {pool} has no free address."
         remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
+    elif sharing := subnets.describe_sharing(exhausted, node):
+        return with_effect(sharing, f"{_consequence(pods)}.")
+    else:
+        cause = f"{node} has no free pod address and cannot claim a subnet: {exhausted.summary}."
+        remedy = subnets.remedy_for_waiting(exhausted, pods)
     return _finding(FindingKind.NO_FREE_ADDRESS, node, cause, remedy, pods)
 
 
 def _plugin_failure(node: str, pods: Sequence[Object], evidence: Evidence) -> Finding:
-    describe = Command("kubectl describe pod", ("-n", namespace_of(pods[0]), name_of(pods[0])))
-    cause, remedy = f"{node}'s network plugin fails", f"Read the plugin's error: {describe}"
-    finding = _finding(FindingKind.NO_POD_NETWORK, node, cause, remedy, pods)
-    error = _sandbox_error(pods[0], evidence).rpartition("(add): ")[2]
+    example = pods[0]
+    describe = Command("kubectl describe pod", ("-n", namespace_of(example), name_of(example)))
+    finding = _finding(
+        FindingKind.NO_POD_NETWORK,
+        node,
+        cause=f"{node}'s network plugin fails",
+        remedy=f"Read the plugin's error: {describe}",
+        pods=pods,
+    )
+    # The runtime puts its own text, which ends with "failed (add): ", before the plugin's.
+    error = _sandbox_error(example, evidence).rpartition("(add): ")[2]
     return causing(replace(finding, depth=Depth.WORKLOAD), f"{finding.consequence}: {error}")
 
 
 def _finding(
     kind: FindingKind, node: str, cause: str, remedy: str, pods: Sequence[Object]
 ) -> Finding:
-    effects = tuple(
-        f"Pod {name_of(pod)} has lost the address {pod_ips(pod)[0]}, which its status still shows."
-        for pod in pods
-        if pod_ips(pod)
+    """Return a finding about a node whose consequence is that these pods wait."""
+    effects = []
+    for pod in pods:
+        if addresses := pod_ips(pod):
+            lost = f"Pod {name_of(pod)} has lost the address {addresses[0]}"
+            effects.append(f"{lost}, which its status still shows.")
+    finding = Finding(
+        kind,
+        Depth.CONFIGURATION,
+        cause=cause,
+        remedy=remedy,
+        subject=Subject("Machine", node),
+        effects=tuple(effects),
+        node=node,
     )
-    about = Subject("Machine", node)
-    finding = Finding(kind, Depth.CONFIGURATION, cause, remedy, about, effects, node)
-    return causing(finding, _fate(pods))
+    return causing(finding, _consequence(pods))
 
 
-def _fate(pods: Sequence[Object]) -> str:
+def _consequence(pods: Sequence[Object]) -> str:
+    """Return a clause on pods that wait; one that has run before is not in ContainerCreating."""
     names = listed([name_of(pod) for pod in pods], "pods")
     if any(map(pod_ips, pods)):
         return f"{names} cannot start"
-    return f"{names} {'stay' if pods[1:] else 'stays'} in ContainerCreating"
+    verb = "stays" if len(pods) == 1 else "stay"
+    return f"{names} {verb} in ContainerCreating"

@@ -1,4 +1,9 @@
-"""Attributes failed sessions to obstacles, or reports them by themselves."""
+"""Attributes the sessions that are down to obstacles, or reports them by themselves.
+
+A session is any lasting relationship of a daemon with a peer: BGP, a gossip member, or a watch on
+the API server or etcd.  It usually fails because of something else, such as a cut link, and then
+becomes an effect of that obstacle.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +20,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     listed,
     on_node,
     sides,
+    sole,
 )
 from podwire.emulator.host.control.wants import DISABLED
 
@@ -24,58 +30,122 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Session
 
-    # By node and peer.
+    # Sessions of one protocol, by the node that reports them and the name of the peer.
     _Sessions = dict[tuple[str, str], Session]
 
-# What a failed session with a server disrupts; all others spread routes.
-_SERVERS: Final = {"API": Breaks.SERVICES | Breaks.KUBELET, "etcd": Breaks.ROUTES}
+# The protocols whose peer is a server, with that server.
+_SERVERS: Final = {"API": API_SERVER, "etcd": ETCD}
 
 
 def failed_sessions(
     evidence: Evidence, roots: Sequence[Obstacle], *, with_routers: bool = False
-) -> Iterator[Obstacle]:
-    """Add the sessions that are down to the effects of ``roots``, and yield the unexplained.
+) -> list[Obstacle]:
+    """Add the sessions that are down to the effects of ``roots``, and return the unexplained.
 
     It examines either the sessions that have a router at one end, or the others.
     """
-    routers = {each.name for each in evidence.topology.of_kind("router")}
-    for protocol, sessions in _down_sessions(evidence, with_routers).items():
+    routers = {router.name for router in evidence.topology.of_kind("router")}
+    obstacles: list[Obstacle] = []
+    for protocol, sessions in _down_sessions(evidence, routers, with_routers=with_routers).items():
         sample = next(iter(sessions.values()))
-        candidates = [root for root in roots if _may_break(root, sample, routers, with_routers)]
-        by_root: dict[int, list[tuple[str, str]]] = {}
-        for pair in sessions:
-            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
-            by_root.setdefault(next(found, -1), []).append(pair)
-        unexplained = {pair: sessions[pair] for pair in by_root.pop(-1, ())}
-        for at, pairs in by_root.items():
-            candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
-        yield from _failed_agents(unexplained)
-        for near, far in sides(pair for pair, each in unexplained.items() if not _agent(each)):
-            own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
-            finding = _describe(own, near, far, evidence)
-            yield Obstacle(finding, _SERVERS.get(protocol, Breaks.ROUTES), near, far)
+        candidates = []
+        for root in roots:
+            if _may_break(root, sample, routers, with_routers=with_routers):
+                candidates.append(root)
+        unexplained = _attribute(protocol, sessions, candidates)
+
+        obstacles += _failed_agents(unexplained)
+        pairs = [pair for pair, session in unexplained.items() if not _agent_label(session)]
+        for near, far in sides(pairs):
+            finding = _describe(_among(sessions, near | far), near, far, evidence)
+            obstacles.append(Obstacle(finding, _carried_by(protocol), near, far))
+    return obstacles
 
 
-def _down_sessions(evidence: Evidence, with_routers: bool) -> dict[str, _Sessions]:
+def _carried_by(protocol: str) -> Breaks:
+    """Return what the sessions of a protocol carry, and what therefore fails without them."""
+    if protocol == "API":
+        return Breaks.SERVICES | Breaks.KUBELET
+    return Breaks.ROUTES
+
+
+def _down_sessions(
+    evidence: Evidence, routers: set[str], *, with_routers: bool
+) -> dict[str, _Sessions]:
     """Return the sessions that should be up and are not, by protocol."""
-    routers = {each.name: each for each in evidence.topology.of_kind("router")}
-    failed: dict[str, _Sessions] = {}
+    by_protocol: dict[str, _Sessions] = {}
     for name, node in evidence.nodes.items():
-        for each in node["sessions"]:
-            if each["up"] or (name in routers or each["peer"] in routers) != with_routers:
+        for session in node["sessions"]:
+            if session["up"]:
                 continue
-            # A router offers a session to a neighbor that may have only static routes.
-            if name in routers and each["peer"] in routers and not routers[each["peer"]].speaks_bgp:
-                continue
-            # A peer that is only configured has no pods to which routes could be missing.
-            is_planned = _is_absent(each, evidence) and not evidence.get("Node", each["peer"])
-            if not (is_planned or evidence.starting & {name, each["peer"]}):
-                pair = name, each["peer"] or _agent(each) or each["address"]
-                failed.setdefault(each["protocol"], {})[pair] = each
-    return failed
+            has_router = name in routers or session["peer"] in routers
+            if has_router == with_routers and _should_be_up(name, session, routers, evidence):
+                peer = session["peer"] or _agent_label(session) or session["address"]
+                by_protocol.setdefault(session["protocol"], {})[name, peer] = session
+    return by_protocol
 
 
-def _agent(session: Session) -> str:
+def _should_be_up(name: str, session: Session, routers: set[str], evidence: Evidence) -> bool:
+    peer = session["peer"]
+    if name in evidence.starting or peer in evidence.starting:
+        return False
+    if name in routers and peer in routers:
+        # A router offers a session to a neighbor that may have only static routes.
+        return evidence.topology.by_name[peer].speaks_bgp
+    if _is_peer_absent(session, evidence):
+        # A peer that is only configured has no pods to which routes could be missing.
+        return bool(evidence.get("Node", peer))
+    return True
+
+
+def _is_peer_absent(session: Session, evidence: Evidence) -> bool:
+    """Return whether the peer of a session is a node that does not run."""
+    peer = session["peer"]
+    if not peer or session["protocol"] in _SERVERS or peer in (API_SERVER, ETCD):
+        return False
+    known = evidence.topology.by_name
+    return bool(known) and peer not in known and peer not in evidence.nodes
+
+
+def _may_break(root: Obstacle, session: Session, routers: set[str], *, with_routers: bool) -> bool:
+    """Return whether an obstacle between the ends of such a session can be why it is down."""
+    # Another daemon matters only on a router, whose routes the session may need.
+    if root.daemon not in ("", session["daemon"]) and not root.nodes <= routers:
+        return False
+    if root.breaks & _carried_by(session["protocol"]):
+        return True
+    # A slow daemon, server or link breaks nothing by itself, but can let a session time out.
+    server = _SERVERS.get(session["protocol"])
+    if root.daemon == session["daemon"] or (server and root.involves(server)):
+        return True
+    # A router's own sessions are not transit traffic.
+    return root.filters_transit and not with_routers
+
+
+def _attribute(protocol: str, sessions: _Sessions, candidates: Sequence[Obstacle]) -> _Sessions:
+    """Add each session to the first obstacle between its ends, and return those without one."""
+    pairs_by_index: dict[int, list[tuple[str, str]]] = {}
+    unexplained: _Sessions = {}
+    for pair, session in sessions.items():
+        for index, root in enumerate(candidates):
+            if root.separates(*pair):
+                pairs_by_index.setdefault(index, []).append(pair)
+                break
+        else:
+            unexplained[pair] = session
+
+    for index, pairs in pairs_by_index.items():
+        effects = [f"{_down_sentence(protocol, near, far)}." for near, far in sides(pairs)]
+        candidates[index].add_effects(effects)
+    return unexplained
+
+
+def _among(sessions: _Sessions, names: frozenset[str]) -> _Sessions:
+    """Return the sessions that have both ends among these machines."""
+    return {pair: session for pair, session in sessions.items() if names.issuperset(pair)}
+
+
+def _agent_label(session: Session) -> str:
     """Return a phrase that names the peer if it is an external agent, otherwise ""."""
     if session["peer"] or "agent" not in session:
         return ""
@@ -84,68 +154,81 @@ def _agent(session: Session) -> str:
 
 def _failed_agents(sessions: _Sessions) -> Iterator[Obstacle]:
     """Yield an obstacle for each external agent that is down; it has no pods and no routes."""
-    observers: dict[str, list[str]] = {}
-    for (name, peer), each in sessions.items():
-        if _agent(each):
-            observers.setdefault(peer, []).append(name)
-    for agent, names in observers.items():
-        node = in_natural_order(names)[0]
-        session = sessions[node, agent]
-        verb = "list" if names[1:] else "lists"
-        cause = f"The external {agent} does not respond: {listed(names)} {verb} it as down"
-        end_of_options = ["--"] if session["agent"].startswith("-") else []
-        leave = on_node(node, [("serf", "force-leave", *end_of_options, session["agent"])])
-        remedy = f"Start the agent again, or remove it from the cluster: {leave}"
-        finding = about_machine(FindingKind.SESSION_DOWN, Depth.SESSION, node, cause, remedy)
-        yield Obstacle(finding, Breaks.NOTHING, frozenset(names), frozenset([agent]))
+    observers_by_agent: dict[str, list[str]] = {}
+    for (name, peer), session in sessions.items():
+        if _agent_label(session):
+            observers_by_agent.setdefault(peer, []).append(name)
 
-
-def _may_break(root: Obstacle, session: Session, routers: set[str], with_routers: bool) -> bool:
-    """Whether an obstacle between the ends of such a session can be why it is down."""
-    if root.daemon not in ("", session["daemon"]) and not root.nodes <= routers:
-        return False
-    is_disrupted = bool(_SERVERS.get(session["protocol"], Breaks.ROUTES) & root.breaks)
-    # A slow daemon, server or link breaks nothing by itself, but can let a session time out.
-    server = {"API": API_SERVER, "etcd": ETCD}.get(session["protocol"])
-    is_delayed = root.daemon == session["daemon"] or server in root.nodes | root.peers
-    return is_disrupted or is_delayed or (root.filters_transit and not with_routers)
+    for label, observers in observers_by_agent.items():
+        node = in_natural_order(observers)[0]
+        agent = sessions[node, label]["agent"]
+        command = ["serf", "force-leave"]
+        if agent.startswith("-"):
+            command.append("--")
+        leave = on_node(node, [[*command, agent]])
+        verb = "lists" if len(observers) == 1 else "list"
+        finding = about_machine(
+            FindingKind.SESSION_DOWN,
+            Depth.SESSION,
+            node,
+            problem=f"The external {label} does not respond: {listed(observers)} {verb} it as down",
+            remedy=f"Start the agent again, or remove it from the cluster: {leave}",
+        )
+        yield Obstacle(finding, Breaks.NOTHING, frozenset(observers), peers=frozenset([label]))
 
 
 def _describe(
-    own: _Sessions, near: frozenset[str], far: frozenset[str], evidence: Evidence
+    sessions: _Sessions, near: frozenset[str], far: frozenset[str], evidence: Evidence
 ) -> Finding:
-    """Describe the sessions between two groups of machines that no obstacle explains."""
-    (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
-    protocol = session["protocol"]
-    state = ": ".join(filter(None, (session["state"], session["error"])))
-    cause = f"{_down(protocol, near, far)} ({state})"
-    so = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
-    log = on_node(name, [f"journalctl -u {session['daemon']}"])
-    remedy = f"Compare the settings of both ends, and read the log: {log}"
-    if all(_is_absent(each, evidence) for each in own.values()):
-        cause, so = f"{session['peer']} is not running", f"its {protocol} sessions are down"
-        start = Command("podwire node", (), session["peer"])
+    """Return the finding for the sessions between two sides that no obstacle explains."""
+    reporter, example = _most_informative(sessions)
+    protocol = example["protocol"]
+    if all(_is_peer_absent(session, evidence) for session in sessions.values()):
+        problem = f"{example['peer']} is not running"
+        consequence = f"its {protocol} sessions are down"
+        start = Command("podwire node", cluster=example["peer"])
         remedy = f"Start its container, or repeat '{start}' with its earlier options"
-    elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
-        birdc = "birdc6" if ":" in session["address"] else "birdc"
-        commands = (on_node(at, [f"{birdc} enable all"]) for at in sorted(disabled))
-        remedy = f"Enable the sessions: {' && '.join(commands)}"
-    node = min(near & evidence.nodes.keys(), default=name)
-    peer = min(far) if len(far) == 1 else ""
-    return about_machine(FindingKind.SESSION_DOWN, Depth.SESSION, node, cause, remedy, peer, so)
+    else:
+        state = ": ".join(filter(None, (example["state"], example["error"])))
+        problem = f"{_down_sentence(protocol, near, far)} ({state})"
+        consequence = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
+        remedy = _remedy(sessions, reporter, example)
+
+    # A side can consist of servers or addresses, which cannot be the subject.
+    node = min(near & evidence.nodes.keys(), default=reporter)
+    return about_machine(
+        FindingKind.SESSION_DOWN,
+        Depth.SESSION,
+        node,
+        problem=problem,
+        so=consequence,
+        remedy=remedy,
+        peer=sole(far),
+    )
 
 
-def _is_absent(session: Session, evidence: Evidence) -> bool:
-    """Whether the peer is a node that does not run."""
-    peer, known = session["peer"], evidence.topology.by_name
-    is_node = bool(peer) and session["protocol"] not in _SERVERS and peer not in (API_SERVER, ETCD)
-    return is_node and bool(known) and peer not in known and peer not in evidence.nodes
+def _most_informative(sessions: _Sessions) -> tuple[str, Session]:
+    """Return the first session that has an error, or else the first, with the node that has it."""
+    (node, _), session = max(sessions.items(), key=lambda item: bool(item[1]["error"]))
+    return node, session
 
 
-def _down(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:
+def _remedy(sessions: _Sessions, reporter: str, example: Session) -> str:
+    disabled_on = {name for (name, _), session in sessions.items() if session["error"] == DISABLED}
+    if disabled_on:
+        birdc = "birdc6" if ":" in example["address"] else "birdc"
+        commands = [on_node(name, [f"{birdc} enable all"]) for name in sorted(disabled_on)]
+        return f"Enable the sessions: {' && '.join(commands)}"
+    log = on_node(reporter, [f"journalctl -u {example['daemon']}"])
+    return f"Compare the settings of both ends, and read the log: {log}"
+
+
+def _down_sentence(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:
+    """Return the statement that the sessions between two sides are down, without a period."""
     if protocol in _SERVERS:
-        nodes, server = (near | far) - {API_SERVER, ETCD}, protocol.replace("API", "the API server")
-        return f"{listed(nodes or near)} cannot reach {server}"
+        clients = (near | far) - {API_SERVER, ETCD}
+        server = "the API server" if protocol == "API" else protocol
+        return f"{listed(clients or near)} cannot reach {server}"
     if len(near) == len(far) == 1:
         return f"The {protocol} session between {listed(near | far)} is down"
     return f"The {protocol} sessions of {listed(near)} with {listed(far, 'peers')} are down"

@@ -1,4 +1,4 @@
-"""Finds settings of the pod network that cannot work."""
+"""Finds settings of the pod network that cannot work, differ between nodes, or have no effect."""
 
 from __future__ import annotations
 
@@ -16,67 +16,108 @@ from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, Breaks, Obsta
 from podwire.emulator.diagnosis.core.reasons import with_commands
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import Misconfigured
+    from podwire.emulator.host.control.node_state import Misconfigured, SystemPodState
 
 
 def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
-    """Yield the reported settings; obstacles with the same cause have equal findings."""
+    """Yield the settings that nodes report; obstacles with the same cause have equal findings."""
     for name, node in evidence.nodes.items():
-        for each in node["misconfigurations"]:
-            if each["needs_failed_session"] and all(s["up"] for s in node["sessions"]):
-                continue
-            if each["kind"] == FindingKind.NO_POD_NETWORK:
+        for setting in node["misconfigurations"]:
+            if setting["kind"] == FindingKind.NO_POD_NETWORK:
                 continue  # It counts only while pods are waiting; see ``sandboxes.py``.
-            is_local = each["is_local"]
-            finding = Finding(
-                FindingKind.of(each["kind"]),
-                Depth.CONFIGURATION,
-                each["cause"],
-                remedy_for(each),
-                Subject("Machine", name) if is_local else Subject("Network", evidence.network),
-                node=name if is_local else "",
-            )
-            breaks = Breaks.ROUTES if each["needs_failed_session"] else Breaks.ROUTES | Breaks.PODS
-            yield Obstacle(finding, breaks, frozenset([name]), frozenset(each["peers"]))
+            if not setting["needs_failed_session"]:
+                breaks = Breaks.ROUTES | Breaks.PODS
+            elif all(session["up"] for session in node["sessions"]):
+                continue
+            else:
+                breaks = Breaks.ROUTES
+            finding = _finding(setting, name, evidence.network)
+            yield Obstacle(finding, breaks, frozenset([name]), peers=frozenset(setting["peers"]))
+
+
+def _finding(setting: Misconfigured, reporter: str, network: str) -> Finding:
+    if setting["is_local"]:
+        subject, node = Subject("Machine", reporter), reporter
+    else:
+        subject, node = Subject("Network", network), ""
+    return Finding(
+        FindingKind.of(setting["kind"]),
+        Depth.CONFIGURATION,
+        cause=setting["cause"],
+        remedy=remedy_for(setting),
+        subject=subject,
+        node=node,
+    )
 
 
 def remedy_for(setting: Misconfigured) -> str:
     """Return the remedy of a reported setting, with its commands."""
     # Nodes of earlier releases report no commands.
     commands = setting.get("command"), setting.get("restart")
-    return with_commands(setting["remedy"], [*filter(None, commands)])
+    return with_commands(setting["remedy"], [command for command in commands if command])
 
 
 def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the first setting of each daemon that differs between nodes, although it must not."""
-    values: dict[str, dict[str, dict[str, list[str]]]] = {}
+    # The nodes that have each value, by daemon and setting.
+    by_daemon: dict[str, dict[str, dict[str, list[str]]]] = {}
+    # An ordered set, because all nodes report the command that edits the shared configuration.
     repairs: dict[tuple[str, ...], None] = {}
     for name, node in evidence.nodes.items():
-        for each in node.get("shared_settings", ()):
-            repairs |= dict.fromkeys(map(tuple, each["repair"]))
-            for key, value in each["values"].items():
-                by_value = values.setdefault(each["daemon"], {}).setdefault(key, {})
-                by_value.setdefault(value, []).append(name)
-    for daemon, settings in values.items():
-        if not (key := next((key for key, each in settings.items() if len(each) > 1), "")):
-            continue
-        groups = sorted(settings[key].items(), key=lambda group: len(group[1]))
-        near, far = groups[0][1], [name for _, names in groups[1:] for name in names]
-        used = ", but ".join(f"{value} on {listed(names)}" for value, names in groups)
-        remedy = with_commands("Make all nodes agree", [*repairs][:MAX_REPAIRED])
-        kind, cause = FindingKind.TUNNEL_MISMATCH, f"{daemon} runs with {key} {used}"
-        so = "the pods of these nodes cannot communicate"
-        finding = about_machine(kind, Depth.CONFIGURATION, near[0], cause, remedy, so=so)
-        yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset(near), frozenset(far))
+        for shared in node.get("shared_settings", ()):
+            for command in shared["repair"]:
+                repairs[tuple(command)] = None
+            for setting, value in shared["values"].items():
+                by_setting = by_daemon.setdefault(shared["daemon"], {})
+                by_setting.setdefault(setting, {}).setdefault(value, []).append(name)
+
+    for daemon, by_setting in by_daemon.items():
+        for setting, nodes_by_value in by_setting.items():
+            if len(nodes_by_value) > 1:
+                yield _disagreement(daemon, setting, nodes_by_value, list(repairs))
+                break
+
+
+def _disagreement(
+    daemon: str,
+    setting: str,
+    nodes_by_value: Mapping[str, Sequence[str]],
+    repairs: Sequence[Sequence[str]],
+) -> Obstacle:
+    """Return the obstacle between the nodes with the rarest value of a setting and the others."""
+    values = sorted(nodes_by_value, key=lambda value: len(nodes_by_value[value]))
+    minority = nodes_by_value[values[0]]
+    others: set[str] = set()
+    for value in values[1:]:
+        others.update(nodes_by_value[value])
+
+    uses = [f"{value} on {listed(nodes_by_value[value])}" for value in values]
+    finding = about_machine(
+        FindingKind.TUNNEL_MISMATCH,
+        Depth.CONFIGURATION,
+        minority[0],
+        problem=f"{daemon} runs with {setting} {', but '.join(uses)}",
+        so="the pods of these nodes cannot communicate",
+        remedy=with_commands("Make all nodes agree", repairs[:MAX_REPAIRED]),
+    )
+    return Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset(minority), frozenset(others))
 
 
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     """Yield a note for each manifest of a network, or edit of a system pod, without effect."""
-    states = [each for node in evidence.nodes.values() for each in node.get("system_pods", ())]
-    for each in without_effect(evidence.network, evidence.all("DaemonSet"), states):
-        kind, remedy = FindingKind.of(each.kind), with_commands(each.remedy, each.commands)
-        about = Subject(*each.subject or ("Network", evidence.network))
-        yield Finding(kind, Depth.CONFIGURATION, each.cause, remedy, about, is_note=True)
+    system_pods: list[SystemPodState] = []
+    for node in evidence.nodes.values():
+        system_pods += node.get("system_pods", ())
+    for reason in without_effect(evidence.network, evidence.all("DaemonSet"), system_pods):
+        subject = reason.subject or ("Network", evidence.network)
+        yield Finding(
+            FindingKind.of(reason.kind),
+            Depth.CONFIGURATION,
+            cause=reason.cause,
+            remedy=with_commands(reason.remedy, reason.commands),
+            subject=Subject(*subject),
+            is_note=True,
+        )

@@ -12,10 +12,10 @@ from podwire.emulator.diagnosis.core.places import place_at
 from podwire.emulator.diagnosis.core.routing.deviations import (
     describe,
     deviations_at,
-    mismatches,
     obstacle_for,
     sentence,
 )
+from podwire.emulator.diagnosis.core.routing.mismatches import mismatches
 from tests.support.diagnosis.evidence import (
     cluster,
     machine,

@@ -71,7 +71,8 @@ def test_the_smallest_group_with_a_different_value_is_at_fault() -> None:
         "depth": Depth.CONFIGURATION,
         "cause": "flanneld runs with VNI 2 on node-2, but 1 on node-0 and node-1, so the pods of "
         "these nodes cannot communicate.",
-        "remedy": "Make all nodes agree: edit && restart node-0 && restart node-1 && restart node-2",
+        "remedy": "Make all nodes agree: edit && restart node-0 && restart node-1 && "
+        "restart node-2",
         "node": "node-2",
         "breaks": Breaks.ROUTES | Breaks.PODS,
         "nodes": {"node-2"},
