@@ -84,28 +84,17 @@ class Mirror:
 
     async def run(self, *, has_read: bool = False) -> None:
         """Follow the datastore until cancelled; ``has_read``: from a whole ``read`` on."""
-        task = asyncio.current_task()
-        assert task is not None
         while True:
-            # If a watch fails while this task is cancelled, the group raises only the watch's
-            # error.
-            if task.cancelling():
-                raise asyncio.CancelledError
             try:
                 if not has_read:
                     await self._read(self._prefixes)
                 has_read = False
-                start = self.revision + 1
-                async with asyncio.TaskGroup() as group:
-                    for prefixes in _watches(self._prefixes):
-                        name = f"calico.watch{prefixes[0]}"
-                        group.create_task(self._follow(prefixes, start), name=name)
-            except* CompactedError as lost:
-                text = str(lost.exceptions[0])
-                self._log.warning("watch of %s: %s; relisting", self._prefixes[0], text)
-            except* EtcdError as rejected:
-                self._log_rejection(rejected.exceptions[0])
-                await asyncio.sleep(0.0 if task.cancelling() else RETRY_S)
+                await self._watch_all(self.revision + 1)
+            except CompactedError as error:
+                self._log.warning("watch of %s: %s; relisting", self._prefixes[0], error)
+            except EtcdError as error:
+                self._log_rejection(error)
+                await asyncio.sleep(RETRY_S)
 
     def _log_rejection(self, error: Exception) -> None:
         self._log.log(level_of(error), "datastore: %s; retrying in %s s", error, RETRY_S)
@@ -127,6 +116,26 @@ class Mirror:
             first = not self.synced.is_set()
             self.synced.set()
             self._notify(changed, always=first)
+
+    async def _watch_all(self, start: int) -> None:
+        """Run all watches until one of them fails, and raise its error.
+
+        A TaskGroup does not suit a caller that retries: it hides a cancellation if a watch fails
+        concurrently, and before Python 3.13 a failure leaves the caller marked as cancelled.
+        """
+        watches = [
+            asyncio.create_task(self._follow(prefixes, start), name=f"calico.watch{prefixes[0]}")
+            for prefixes in _watches(self._prefixes)
+        ]
+        try:
+            await asyncio.wait(watches, return_when=asyncio.FIRST_EXCEPTION)
+            for watch in watches:
+                if watch.done():
+                    watch.result()
+        finally:
+            for watch in watches:
+                watch.cancel()
+            await asyncio.gather(*watches, return_exceptions=True)
 
     async def _follow(self, prefixes: tuple[str, ...], start: int) -> None:
         following = self._datastore.watch(_common(prefixes), from_revision=start, only=prefixes)

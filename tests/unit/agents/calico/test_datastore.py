@@ -251,6 +251,25 @@ async def test_a_mirror_follows_changes_and_relists_after_a_compaction() -> None
     assert set(seen[-1]) == {"/calico/ipam/e", "/calico/resources/c"}
 
 
+async def test_a_running_mirror_relists_each_time_its_watches_lose_history() -> None:
+    store = MemoryDatastore()
+    changed = asyncio.Event()
+    mirror = Mirror(store, ["/calico/ipam/", "/calico/resources/"], lambda _: changed.set(), LOG)
+    running = asyncio.create_task(mirror.run(), name="mirror")
+    running.add_done_callback(lambda _: changed.set())
+    async with asyncio.timeout(30):
+        await mirror.synced.wait()
+        for value in (1, 2):
+            changed.clear()
+            store.put("/calico/ipam/a", value)
+            store.compact()
+            await changed.wait()
+            assert mirror.items["/calico/ipam/a"].value == value
+        assert not running.done()
+        running.cancel()
+        await asyncio.wait({running})
+
+
 async def test_a_mirror_notifies_each_subscriber_only_of_its_keys() -> None:
     store = MemoryDatastore()
     store.put("/calico/ipam/a", 1)
