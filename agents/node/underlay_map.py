@@ -16,11 +16,12 @@ from typing import TYPE_CHECKING, Final
 
 import orjson
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.net.addr import parse_address, parse_ip, parse_mac
-from podwire.etcd.client import Code, CompactedError, EtcdError
+from podwire.etcd.client import Code, EtcdError, list_and_watch
 
 if TYPE_CHECKING:
     import logging
@@ -194,19 +195,22 @@ class UnderlayMap:
                 await asyncio.sleep(RETRY_S)
 
     async def _follow(self) -> None:
-        while True:
-            try:
-                async with self._reading_nodes():
-                    found = await self._client.get(PREFIX, prefix=True)
-                    self._resync({kv.key: kv.value for kv in found.kvs})
-                revision = found.revision
-                del found  # it would stay as long as the watch
-                await self._watch(revision + 1)
-            except CompactedError:
-                continue
-            except (EtcdError, OSError) as error:
-                self._log.log(level_of(error), "cannot watch the underlay map: %s", error)
-                await asyncio.sleep(RETRY_S)
+        await list_and_watch(
+            self._list,
+            self._watch,
+            retry=BackoffPolicy(RETRY_S, RETRY_S),
+            on_error=self._log_watch_error,
+            on_compacted=lambda error: None,
+        )
+
+    def _log_watch_error(self, error: Exception) -> None:
+        self._log.log(level_of(error), "cannot watch the underlay map: %s", error)
+
+    async def _list(self) -> int:
+        async with self._reading_nodes():
+            listed = await self._client.get(PREFIX, prefix=True)
+            self._resync({kv.key: kv.value for kv in listed.kvs})
+        return listed.revision
 
     async def _watch(self, revision: int) -> None:
         async with self._client.watch(PREFIX, prefix=True, start_revision=revision) as batches:

@@ -24,7 +24,7 @@ from podwire.etcd.client.model import (
     value,
     version,
 )
-from podwire.etcd.client.watch import Watch
+from podwire.etcd.client.watch import Watch, list_and_watch
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 from podwire.etcd.core.errors import Code, CompactedError, EtcdError
 from podwire.etcd.core.mvcc import KeyValue
@@ -53,6 +53,7 @@ __all__ = [
     "WatchBatch",
     "create_revision",
     "lease_of",
+    "list_and_watch",
     "mod_revision",
     "prefix_end",
     "value",

@@ -1,9 +1,14 @@
-"""A watch that survives reconnects."""
+"""Watches of etcd, at two levels of recovery.
+
+A ``Watch`` survives lost connections: it resumes at the next revision, and its user notices
+nothing.  It cannot resume if etcd has compacted that revision or rejects the watch.  Then
+``list_and_watch`` recovers, by reading all keys again and starting a new watch.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from podwire.emulator.base.backoff import Backoff
 from podwire.etcd.client.channel import BACKOFF
@@ -21,6 +26,9 @@ from podwire.etcd.core.errors import (
 from podwire.etcd.core.pb import rpc_pb2 as pb
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.emulator.base.backoff import BackoffPolicy
     from podwire.etcd.client.channel import Channel
     from podwire.etcd.client.transport import ClientStream
     from podwire.etcd.core.http2.hpack import Header
@@ -159,3 +167,44 @@ class Watch:
             return None
         self._next_revision = revision + 1
         return WatchBatch(events, revision)
+
+
+async def list_and_watch(
+    list_keys: Callable[[], Awaitable[int]],
+    watch_keys: Callable[[int], Awaitable[None]],
+    *,
+    retry: BackoffPolicy,
+    on_error: Callable[[Exception], None],
+    on_compacted: Callable[[CompactedError], None] | None = None,
+    retried: tuple[type[Exception], ...] = (EtcdError, OSError),
+    listed_revision: int | None = None,
+) -> NoReturn:
+    """Keep the caller's copy of some keys current, until cancelled.
+
+    Args:
+        list_keys: Replaces the copy with the current keys, and returns their revision.
+        watch_keys: Applies all changes from the given revision on.  When it returns or fails, the
+            keys are listed again.
+        retry: The delays after consecutive errors.  A successful list resets them.
+        on_error: Reports an error, before the delay.
+        on_compacted: Reports a compaction, after which the keys are listed without a delay.  If it
+            is None, a compaction is handled like any other error.
+        retried: The errors that are reported and retried; all others are raised.
+        listed_revision: The revision of a copy that the caller has already, which saves the first
+            list.
+    """
+    backoff = Backoff(retry)
+    revision = listed_revision
+    while True:
+        try:
+            if revision is None:
+                revision = await list_keys()
+                backoff.reset()
+            await watch_keys(revision + 1)
+        except retried as error:
+            if on_compacted is not None and isinstance(error, CompactedError):
+                on_compacted(error)
+            else:
+                on_error(error)
+                await asyncio.sleep(backoff.next_delay_s())
+        revision = None

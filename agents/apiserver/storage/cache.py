@@ -25,6 +25,7 @@ from podwire.agents.apiserver.config import (
 from podwire.agents.apiserver.storage.entries import Entry, Event, decode
 from podwire.agents.apiserver.storage.revisions import Revisions
 from podwire.agents.apiserver.storage.watchers import Watchers
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.cpython.memory import trim
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
@@ -33,7 +34,7 @@ from podwire.emulator.kube.apimachinery.status import (
     too_large_revision,
     unavailable,
 )
-from podwire.etcd.client import prefix_end
+from podwire.etcd.client import list_and_watch, prefix_end
 
 if TYPE_CHECKING:
     import logging
@@ -177,15 +178,19 @@ class Cache:
 
         An unexpected error ends it, and so the server: its next start reads everything again.
         """
-        while True:
-            try:
-                await self._load()
-                await self._follow()
-            except (PodwireError, OSError) as error:
-                self._log.log(level_of(error), "etcd watch failed: %s; relisting", error)
-                await asyncio.sleep(RETRY_S)
+        await list_and_watch(
+            self._load,
+            self._follow,
+            retry=BackoffPolicy(RETRY_S, RETRY_S),
+            on_error=self._log_failure,
+            # The store reports an unreachable etcd as a StatusError.
+            retried=(PodwireError, OSError),
+        )
 
-    async def _load(self) -> None:
+    def _log_failure(self, error: Exception) -> None:
+        self._log.log(level_of(error), "etcd watch failed: %s; relisting", error)
+
+    async def _load(self) -> int:
         stored, revision = await self._store.load(PREFIX)
         for root in self._roots:
             # The watch repeats changes between the two reads.
@@ -202,6 +207,7 @@ class Cache:
             notify()
         self._waiting.reached(self.revision)
         self.loaded.set()
+        return revision
 
     def _take(self, item: Stored) -> None:
         if self._is_readable(item.key, item.value):
@@ -218,10 +224,10 @@ class Cache:
         self._log.warning("skipping %s: the value is not an object", key.decode("utf-8", "replace"))
         return False
 
-    async def _follow(self) -> None:
+    async def _follow(self, start_revision: int) -> None:
         first = min((PREFIX, *self._roots))
         end = prefix_end(max((PREFIX, *self._roots)))
-        async with self._store.watch(first, end, self.revision + 1) as batches:
+        async with self._store.watch(first, end, start_revision) as batches:
             async for changes, revision in batches:
                 for change in changes:
                     if change.key.startswith((PREFIX, *self._roots)):

@@ -6,8 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.store.datastore import Query
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.notices import level_of
-from podwire.etcd.client import CompactedError, EtcdError
+from podwire.etcd.client import CompactedError, EtcdError, list_and_watch
 
 if TYPE_CHECKING:
     import logging
@@ -77,29 +78,32 @@ class Mirror:
         """Read once, as soon as etcd answers; with ``prefixes`` only that part."""
         while True:
             try:
-                return await self._read(prefixes or self._prefixes)
+                await self._read(prefixes or self._prefixes)
+                return
             except EtcdError as error:
                 self._log_rejection(error)
             await asyncio.sleep(RETRY_S)
 
     async def run(self, *, has_read: bool = False) -> None:
-        """Follow the datastore until cancelled; ``has_read``: from a whole ``read`` on."""
-        while True:
-            try:
-                if not has_read:
-                    await self._read(self._prefixes)
-                has_read = False
-                await self._watch_all(self.revision + 1)
-            except CompactedError as error:
-                self._log.warning("watch of %s: %s; relisting", self._prefixes[0], error)
-            except EtcdError as error:
-                self._log_rejection(error)
-                await asyncio.sleep(RETRY_S)
+        """Follow the datastore until cancelled; ``has_read`` continues from a complete ``read``."""
+        await list_and_watch(
+            lambda: self._read(self._prefixes),
+            self._watch_all,
+            retry=BackoffPolicy(RETRY_S, RETRY_S),
+            on_error=self._log_rejection,
+            on_compacted=self._log_compaction,
+            retried=(EtcdError,),
+            listed_revision=self.revision if has_read else None,
+        )
+
+    def _log_compaction(self, error: CompactedError) -> None:
+        self._log.warning("watch of %s: %s; relisting", self._prefixes[0], error)
 
     def _log_rejection(self, error: Exception) -> None:
         self._log.log(level_of(error), "datastore: %s; retrying in %s s", error, RETRY_S)
 
-    async def _read(self, prefixes: Sequence[str]) -> None:
+    async def _read(self, prefixes: Sequence[str]) -> int:
+        """Replace the copy with the keys under these prefixes, and return their revision."""
         queries = [Query(prefix, prefix=True) for prefix in prefixes]
         snapshot = await self._datastore.read(*queries)
         now = {kvp.key: kvp for found in snapshot.results for kvp in found}
@@ -116,6 +120,7 @@ class Mirror:
             first = not self.synced.is_set()
             self.synced.set()
             self._notify(changed, always=first)
+        return snapshot.revision
 
     async def _watch_all(self, start: int) -> None:
         """Run all watches until one of them fails, and raise its error.

@@ -44,7 +44,7 @@ from podwire.emulator.base.single_error import single_error
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
-from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
+from podwire.etcd.client import CompactedError, EtcdClient, EtcdError, list_and_watch
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
@@ -369,30 +369,35 @@ class _Flanneld:
     # Leases
 
     async def _follow_leases(self) -> None:
-        backoff = Backoff(WATCH_RETRY)
-        while True:
-            try:
-                async with self._config.reading_nodes():
-                    leases, revision = await self._registry.leases()
-                    await self._env.gate.until_open()
-                    self._apply_snapshot(leases)
-                # They would stay as long as the watch.
-                del leases
-                self._registry.forget_list()
-                backoff.reset()
-                async with self._client.watch(
-                    self._registry.subnets_prefix, prefix=True, start_revision=revision + 1
-                ) as batches:
-                    async for batch in batches:
-                        await self._env.gate.before_sync()
-                        self._apply_events(batch.events)
-            except CompactedError:
-                self._log.warning(
-                    "Watch of subnet leases failed because etcd index outside history window"
-                )
-            except (EtcdError, OSError) as error:
-                self._log.log(level_of(error, logging.ERROR), "Watch subnets: %s", error)
-                await asyncio.sleep(backoff.next_delay_s())
+        await list_and_watch(
+            self._list_leases,
+            self._watch_leases,
+            retry=WATCH_RETRY,
+            on_error=self._log_watch_error,
+            on_compacted=self._log_compaction,
+        )
+
+    async def _list_leases(self) -> int:
+        async with self._config.reading_nodes():
+            leases, revision = await self._registry.leases()
+            await self._env.gate.until_open()
+            self._apply_snapshot(leases)
+        self._registry.forget_list()
+        return revision
+
+    async def _watch_leases(self, start_revision: int) -> None:
+        async with self._client.watch(
+            self._registry.subnets_prefix, prefix=True, start_revision=start_revision
+        ) as batches:
+            async for batch in batches:
+                await self._env.gate.before_sync()
+                self._apply_events(batch.events)
+
+    def _log_watch_error(self, error: Exception) -> None:
+        self._log.log(level_of(error, logging.ERROR), "Watch subnets: %s", error)
+
+    def _log_compaction(self, error: CompactedError) -> None:
+        self._log.warning("Watch of subnet leases failed because etcd index outside history window")
 
     def _apply_snapshot(self, leases: list[Lease]) -> None:
         own = next((lease for lease in leases if lease.subnet == self._lease.subnet), None)

@@ -216,8 +216,8 @@ async def test_a_watch_expires_when_the_server_has_lost_events(
     store, is_broken = MemoryStore(), asyncio.Event()
     follow = Cache._follow
 
-    async def follow_until_broken(cache: Cache) -> None:
-        following = asyncio.create_task(follow(cache))
+    async def follow_until_broken(cache: Cache, start_revision: int) -> None:
+        following = asyncio.create_task(follow(cache, start_revision))
         try:
             await is_broken.wait()
         finally:
