@@ -149,7 +149,7 @@ class Calico(CalicoNetworkSettings):
     async def prepare_comparison(
         self, etcd_endpoint: str, nodes: Sequence[str], clock: Clock, rng: random.Random
     ) -> None:
-        """Let pods of the default namespace talk, and make reflectors if there is no mesh."""
+        """Allow traffic in the default namespace, and create reflectors if there is no mesh."""
         from podwire.agents.calico.tools.comparison import prepare
 
         reflectors = not (self.mesh or self.as_per_rack)

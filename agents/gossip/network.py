@@ -32,7 +32,7 @@ class Gossip(GossipNetworkSettings):
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:
-        """With subnets of that length."""
+        """Return the only variant, with subnets of the given length."""
         return {cls.name: {"subnetLen": subnet_length}}
 
     def traffic(self) -> Sequence[Traffic]:
@@ -50,7 +50,7 @@ class Gossip(GossipNetworkSettings):
             importlib.import_module(".node.keys", __package__)
 
     def repeats_s(self, nodes: int) -> float:
-        """Members compare all they know, less often in a larger cluster."""
+        """Return the interval of the full state exchange."""
         return self.settings.sync_every_s(nodes)
 
     def node(self, machine: Machine) -> NodeNetwork:

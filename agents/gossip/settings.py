@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 # The unit of the daemon.
 GOSSIP: Final = "gossip"
-# A generated key has so many octets, as those of ``serf keygen``.
+# The sizes of keys in octets.  A generated key has 32, like those of ``serf keygen``.
 KEY_SIZES: Final = (16, 24, 32)
 
 

@@ -40,7 +40,7 @@ class Weave(WeaveNetworkSettings):
 
     @classmethod
     def largest_compared(cls, variant: str) -> tuple[int, str] | None:
-        """Upstream's own limit."""
+        """Limit the comparison to upstream's limit of connections."""
         return MAX_NODES, "a Weave peer accepts at most 200 connections"
 
     def traffic(self) -> Sequence[Traffic]:
@@ -61,7 +61,7 @@ class Weave(WeaveNetworkSettings):
         return WeaveNode(self, machine)
 
     def control_plane(self) -> ControlPlaneNetwork:
-        """What Weave's daemons may ask the API server."""
+        """Return the control plane's part, which only defines RBAC rules."""
         from podwire.agents.weave.control_plane import WeaveControlPlane
 
         return WeaveControlPlane()
@@ -74,7 +74,7 @@ class Weave(WeaveNetworkSettings):
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
-        """Show the mesh, who gives which addresses, and a way round a cut link."""
+        """Show the mesh, the owners of addresses, and a detour around a failed link."""
         from podwire.agents.weave.tools.demo import demonstrate
 
         demonstrate(demo, cluster, pods)

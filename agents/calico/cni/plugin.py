@@ -130,7 +130,7 @@ class _Record:
 
 
 class FailedRequest(NamedTuple):
-    """What a pod that got no address asked for; ``pools`` is that of ``PodRequest``."""
+    """The request of a pod that got no address; ``pools`` is that of ``PodRequest``."""
 
     pools: Mapping[int, tuple[str, ...]]
     namespace_labels: Mapping[str, str]

@@ -163,7 +163,7 @@ class _Confd:
             self._stale.set()
 
     def _matters(self, node: BgpNode, now: BgpNode | None) -> bool:
-        """Whether a node needs a whole configuration; else it is noted if it is of the mesh."""
+        """Whether a change needs a full configuration; otherwise a mesh node's is recorded."""
         if self._needs_rebuild or self._last is None or concerns(*self._last, node):
             return True
         if is_in_mesh(*self._last, node):

@@ -17,7 +17,7 @@ PEERS_TIMEOUT_S: Final = 5.0
 
 
 async def until_established(speaker: Speaker, changed: asyncio.Event) -> list[str]:
-    """Returns the protocols that were given up; ``changed`` is set for each new session or peer."""
+    """Return the protocols that timed out; ``changed`` is set for each new session or peer."""
     loop, prolonged = asyncio.get_running_loop(), 0
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(PEERS_TIMEOUT_S) as limit:

@@ -61,13 +61,13 @@ class Query(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """Answers to queries, in their order, all of one ``revision``."""
+    """The results of queries, in their order, all at one ``revision``."""
 
     results: tuple[tuple[KVPair, ...], ...]
     revision: int
 
     def one(self, index: int) -> KVPair | None:
-        """The answer to a query of one key, None if there is no such key."""
+        """Return the result of a query of one key, or None if there is no such key."""
         found = self.results[index]
         return found[0] if found else None
 

@@ -31,7 +31,7 @@ POLL_S: Final = 0.1
 async def prepare(
     endpoint: str, nodes: Sequence[str], clock: Clock, rng: random.Random, *, reflectors: bool
 ) -> None:
-    """Let pods of the default namespace talk, and make the first nodes route reflectors."""
+    """Allow traffic in the default namespace, and make the first nodes route reflectors."""
     async with EtcdClient([endpoint]) as client:
         resources = ResourceClient(EtcdDatastore(client), clock, rng)
         # Calico's controllers may have been faster.

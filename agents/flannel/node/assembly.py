@@ -282,7 +282,7 @@ class FlannelNode(NodeNetwork):
         file = self._subnet_file
         try:
             written_at = file.stat().st_mtime_ns
-            # This is asked often, on all nodes.
+            # All nodes call this often.
             if written_at != self._written_at:
                 text, families = file.read_text(), self._machine.config.families
                 subnets = (parse_previous_subnet(text, version) for version in families)

@@ -90,7 +90,7 @@ class LeaseRegistry:
         return [*self._listed.values()], found.revision
 
     def forget_list(self) -> None:
-        """Free what makes the next list cheaper."""
+        """Free the parsed leases, which are kept to make the next list cheaper."""
         self._listed = {}
 
     async def lease(self, key: LeaseKey) -> Lease | None:

@@ -27,7 +27,7 @@ class _Place(NamedTuple):
 
 
 class BroadcastQueue:
-    """One message about each member at most: a newer one takes the place of an older one.
+    """Holds at most one message about each member: a newer one replaces an older one.
 
     ``limit`` returns the transmit limit.  So there are never more messages than members.  With
     ``sheds_backlog``, a long queue transmits each message less often.
@@ -56,7 +56,8 @@ class BroadcastQueue:
     def put(self, about: str, message: bytes, *, sent_to_all: bool = False) -> None:
         """Queue ``message`` for broadcast.
 
-        With ``sent_to_all`` all got it once; a third fewer sends reach those that missed it.
+        With ``sent_to_all``, every member has been sent it once, so it is transmitted a third less
+        often.
         """
         self._count += 1
         if about in self._updates:
@@ -84,7 +85,8 @@ class BroadcastQueue:
             place = order[at]
             space_left = space - LENGTH_SIZE
             if -place.size > space_left:
-                # On to the largest that fits, of those sent as often, or to those sent more often.
+                # Skip to the largest message that fits with this transmit count, or to the next
+                # count.
                 at = bisect_left(order, (place.sent, -max(space_left, 0)), at + 1)
                 continue
             space = space_left + place.size

@@ -21,13 +21,13 @@ class MemberChanged(NamedTuple):
 
 
 class MemberForgotten(NamedTuple):
-    """A member that was gone for long, or was given up, is no longer listed."""
+    """A member is no longer listed, because it has long been gone or was removed."""
 
     member: MemberRecord
 
 
 class NameTaken(NamedTuple):
-    """Another address claims the name of a member that is there."""
+    """Another address claims the name of a live member."""
 
     name: str
     ip: int
@@ -81,7 +81,7 @@ class KeysChanged(NamedTuple):
 
 
 class TimeMissed(NamedTuple):
-    """This member got no CPU time for so long, or its clock jumped."""
+    """This member got no CPU time for a while, or its clock jumped."""
 
     seconds: float
 
@@ -95,7 +95,7 @@ class StreamWanted(NamedTuple):
 
 
 class MessageRejected(NamedTuple):
-    """What arrived from an address is no message for this cluster."""
+    """The data from an address is not a valid message for this cluster."""
 
     ip: int
     port: int

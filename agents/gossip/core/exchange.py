@@ -11,12 +11,12 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.streams import StreamMessage, StreamReader
 
-    # What arrived and when → what to send then.
+    # Takes the received message and the time, and returns the reply.
     StreamHandler = Callable[[StreamMessage, float], bytes]
 
 
 class Exchange:
-    """``answer`` takes the other's message and the time, and returns what to send then."""
+    """``answer`` takes the peer's message and the time, and returns the reply."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class Exchange:
         self.is_answered = False
 
     def receive_data(self, data: bytes, *, now: float) -> None:
-        """Take in what arrived; ``data`` is empty when the other end has closed."""
+        """Process received data; ``data`` is empty when the peer has closed the connection."""
         if self.is_done:
             return
         try:

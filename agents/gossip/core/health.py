@@ -9,7 +9,7 @@ WORST: Final = 7
 
 
 class Health:
-    """``score`` is 0 for the best; with each point a silent member gets one interval more.
+    """``score`` is 0 when healthy; each point gives a probed member one more interval to respond.
 
     Unless ``is_enabled``, the score stays 0, as in plain SWIM.
     """

@@ -44,7 +44,7 @@ class KeyRing:
         return OVERHEAD
 
     def install(self, key: bytes) -> None:
-        """Add a key to decrypt with; one that is there stays where it is."""
+        """Add a key for decryption; a key that is already installed keeps its position."""
         if len(key) not in KEY_SIZES:
             raise UsageError("key size must be 16, 24 or 32 bytes")
         self._ciphers.setdefault(key, AESGCM(key))

@@ -35,15 +35,15 @@ if TYPE_CHECKING:
 # Incarnations grow by one for each change and refutation.  A message with a number far ahead is
 # bogus, and the highest 32-bit numbers could never be refuted.
 MAX_AHEAD: Final = 1 << 20
-# Members of one cluster.  SWIM's largest known clusters have some 10,000; a node remembers at most
-# so many names that strangers make up.
+# The limit of members in one cluster, which bounds the memory that invented names can take.  SWIM's
+# largest known clusters have about 10,000.
 MAX_MEMBERS: Final = 16384
 # Up to this many members get a member's updates directly from it: that takes 0.02 s, as a full
 # mesh of BGP does.  Larger clusters avoid the cost per member, and updates take longer.
 MAX_DIRECT: Final = 256
-# serf's reconnect_timeout: the dead are remembered so long, to be asked whether they are back.
+# serf's reconnect_timeout: dead members are remembered for this long, and retried periodically.
 REMEMBER_S: Final = 24 * 3600.0
-# If two members have the same record of one in such a state, neither has anything to do.
+# If two members have the same record in one of these states, merging it changes nothing.
 _SETTLED: Final = (MemberState.ALIVE, MemberState.LEFT)
 # How long expected members may take to start, and how much longer for each: they share a host.
 START_S: Final = 2.0
@@ -129,7 +129,7 @@ class MemberTable:
         return name in self._awaited and now < self._starts_until
 
     def heard(self, name: str, ip: int) -> None:
-        """A member has sent something itself, from its address or from another one."""
+        """Record a message from a member itself, from its known address or from another one."""
         member = self._members.get(name)
         if member is not None and member.record.ip == ip:
             self._awaited.discard(name)
@@ -138,10 +138,11 @@ class MemberTable:
                 self._reject(member.record, claim)
 
     def death_notice(self, name: str, ip: int) -> tuple[Dead, ...]:
-        """The message for a sender that is considered gone, so that it can refute that.
+        """Return the Dead message for a sender that is considered gone, so that it can refute it.
 
-        memberlist does not write to members that left.  If reported by mistake, by an agent that
-        remembers an earlier life of the cluster, a node would miss its routes for half a minute.
+        memberlist sends nothing to members that have left.  Without this notice, a node that was
+        wrongly reported as left, by an agent that remembers an earlier run of the cluster, would
+        lack its routes for half a minute.
         """
         gone = self._gone.get(name)
         if gone is None or gone.record.ip != ip:
@@ -181,11 +182,11 @@ class MemberTable:
         return tuple(n for n, m in self._gone.items() if m.record.state is MemberState.LEFT)
 
     def current(self, now: float) -> Iterator[MemberRecord]:
-        """All but those that are gone for long: what memberlist has in its own table."""
+        """Return all members but those that have long been gone, as in memberlist's table."""
         return (m.record for m in self._members.values() if not self._is_past(m, now))
 
     def size(self, now: float) -> int:
-        """The number of members that timings follow from: how many ``current`` has."""
+        """The number of ``current`` members, from which the timings are derived."""
         return len(self._members) - sum(self._is_past(m, now) for m in self._gone.values())
 
     def lost(self) -> list[MemberRecord]:
@@ -217,7 +218,7 @@ class MemberTable:
             known = member.record
             has_moved = (known.ip, known.port) != (message.ip, message.port)
             if not (has_moved or member.is_gone or name == self.own_name):
-                # Old news, as most are.
+                # The message is outdated, as most are.
                 return
         record = MemberRecord(
             name,
@@ -247,7 +248,8 @@ class MemberTable:
         if has_moved and not is_free:
             is_planned = (record.ip, record.port) == self._planned.get(name)
             if name in self._awaited:
-                # Who was only expected may be elsewhere, if it is not found where it should be.
+                # A member that was only expected may be elsewhere, if its planned address is
+                # silent.
                 self.claims[name] = message
                 return
             if not (is_planned and by_itself):
@@ -326,7 +328,7 @@ class MemberTable:
         self._spread(message)
 
     def mark_left(self, name: str) -> None:
-        """Show a member that failed as one that left: it is not expected back."""
+        """Mark a failed member as left, because it is not expected to return."""
         member = self._members.get(name)
         if member is not None and member.record.state is MemberState.DEAD:
             record = member.record._replace(state=MemberState.LEFT)
@@ -349,7 +351,7 @@ class MemberTable:
             self._events.append(MemberForgotten(member.record))
 
     def merge(self, records: Iterable[MemberRecord], now: float) -> None:
-        """Take in all that another member knows, as if it had sent messages."""
+        """Merge another member's records, as if it had sent a message for each."""
         for record in records:
             name, incarnation = record.name, record.incarnation
             member = self._members.get(name)

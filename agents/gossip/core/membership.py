@@ -60,13 +60,14 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.streams import StreamMessage
 
 PORT: Final = 7946
-# A member that did not run for so long reports it; shorter pauses are usual on a busy host.
+# A member reports a pause of its process of at least this length; shorter ones are usual on a busy
+# host.
 REPORT_MISSED_S: Final = 2.0
-# How many members look themselves when they hear that one is suspected.  Without that confirmations
-# come by chance, and occasionally a death would take twice as long.
+# The number of members that probe a member when they learn that it is suspected.  Otherwise
+# confirmations come by chance, and occasionally a death would take twice as long.
 CONFIRMING: Final = 5
-# While a cluster starts, its members share a busy host and answer late: for so many others a member
-# begins with one point of bad health.
+# While a cluster starts, its members share a busy host and respond late.  A member starts with one
+# point of bad health for each group of this many other members.
 MEMBERS_A_POINT: Final = 16
 
 
@@ -154,7 +155,7 @@ class Membership:
                 rng=rng,
             )
             self._selection.links = self._router.knowledge
-        # What of it has not changed the health yet.
+        # The missed time that has not yet affected the health.
         self._missed_s = 0.0
         self._gossip_at = now
         if not settings.extensions:
@@ -188,7 +189,7 @@ class Membership:
         return self._keys is not None
 
     def members(self) -> list[MemberRecord]:
-        """All members by name, those too that failed or left in the last 24 h."""
+        """Return all members by name, including those that failed or left in the last 24 h."""
         return self._table.records()
 
     def member(self, name: str) -> MemberRecord | None:
@@ -255,7 +256,7 @@ class Membership:
         self._prober.probe(name, self._own_time(now))
 
     def join(self, ip: int, port: int, *, now: float) -> Exchange:
-        """Exchange all that is known with the member at an address."""
+        """Exchange the full state with the member at an address."""
         return self._sync(ip, port, self._own_time(now), join=True)
 
     def mark_left(self, name: str, *, now: float) -> None:
@@ -281,12 +282,12 @@ class Membership:
 
     @property
     def has_left(self) -> bool:
-        """True when this member may end."""
+        """True when this member has finished leaving, and may exit."""
         alone = not self._selection.live(1)
         return self._table.is_leaving and (alone or self.own.name not in self._updates)
 
     def note_time(self, now: float) -> None:
-        """Tell the time after a command that takes none, so that no pause is inferred from it."""
+        """Record the time after a command that takes none, so that no pause is inferred from it."""
         self._own_time(now)
 
     def _own_time(self, now: float) -> float:
@@ -313,7 +314,7 @@ class Membership:
     # -- datagrams ---------------------------------------------------------------------------------
 
     def receive_datagram(self, data: bytes, ip: int, port: int, *, now: float) -> None:
-        """Take in a packet; what is wrong with it is a MessageRefused."""
+        """Process a packet; an invalid one causes a ``MessageRejected`` event."""
         try:
             messages = parse_packet(data, keys=self._keys, label=self._label)
         except GossipMessageError as error:
@@ -407,7 +408,7 @@ class Membership:
                 self._router.member_changed(change, sender, now)
 
     def _follow_changes(self, now: float) -> None:
-        """Let the routing react; it ends every input."""
+        """Let the routing react; this is the last step for every input."""
         self._take_changes(now)
         while self._router is not None and self._router.get_timer() <= now:
             self._router.handle_timer(now)
@@ -420,7 +421,7 @@ class Membership:
             self._gossip_at = max(self._gossip_at, now + wait_s)
 
     def send(self, ip: int, port: int, *messages: Message) -> None:
-        """Send messages in one packet, and as much news as fits."""
+        """Send messages in one packet, with as many pending broadcasts as fit."""
         self._outbox.send(ip, port, messages)
 
     def datagrams_to_send(self) -> list[Datagram]:
@@ -455,7 +456,7 @@ class Membership:
         self._outbox.send_to_each(live, emit_alive(own))
 
     def next_event(self) -> Event | None:
-        """What happened, in order; None if there is nothing more."""
+        """Return the oldest event that has not been fetched, or None."""
         if self._table.changes:
             self._follow_changes(self._time.last)
         return self._events.popleft() if self._events else None
@@ -469,7 +470,7 @@ class Membership:
             now = self._own_time(now)
             match message:
                 case PushPull():
-                    # What is known here, before it is mixed with what the other knows.
+                    # The local state, before the peer's state is merged into it.
                     state = self._state(now, join=False)
                     self._merge(message, ip, now)
                     return state
@@ -519,21 +520,21 @@ class Membership:
     # -- the program above memberlist; see ``serf.member`` -----------------------------------------
 
     def _ack_payload(self) -> bytes:
-        """What answers to pings bring."""
+        """Return the payload of this member's acks."""
         return b""
 
     def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None:
         """A member acknowledged a ping directly."""
 
     def _take_user_message(self, payload: bytes, now: float) -> None:
-        """A message of the program above has arrived."""
+        """Handle a user message, which belongs to the application, such as serf."""
 
     def _user_state(self) -> bytes:
-        """What the program above adds to the state that members exchange."""
+        """Return the application's part of the state that members exchange."""
         return b""
 
     def _merge_user_state(self, data: bytes, *, is_joining: bool) -> None:
-        """Take in what the other's program added to its state, which this member joins or not."""
+        """Merge the application's part of a peer's state, from a join or a periodic exchange."""
 
     # -- time --------------------------------------------------------------------------------------
 
@@ -556,7 +557,7 @@ class Membership:
         return has_updates or not self._settings.extensions
 
     def handle_timer(self, *, now: float) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         settings, now = self._settings, self._own_time(now)
         self._size = self._table.size(now)
         self._table.handle_timer(now)

@@ -19,14 +19,15 @@ if TYPE_CHECKING:
 
 Message = TypeVar("Message")
 
-# Messages that are remembered: news of all members of a cluster of some thousand.
+# The size of the cache of parsed messages: an update of each of a few thousand members.
 REMEMBERED: Final = 4096
 
 
 class MessageTable(Generic[Message]):
     """Reads and writes the messages of one protocol: each type's class, and its map's fields.
 
-    Those of the types in ``updates`` come again and again from many members: they are read once.
+    Messages of the types in ``updates`` arrive repeatedly from many members, so they are parsed
+    once and cached.
     """
 
     def __init__(

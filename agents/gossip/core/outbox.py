@@ -41,7 +41,7 @@ class Datagram(NamedTuple):
 
 
 class Outbox:
-    """``updates`` are broadcasts about members, and ``user_updates`` those of the program above."""
+    """``updates`` are broadcasts about members, and ``user_updates`` those of the application."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class Outbox:
             self._datagrams.append(Datagram(self._packet(updates, crc=crc), member.ip, member.port))
 
     def _take_updates(self, space: int, count: int) -> list[bytes]:
-        """Take broadcasts about members first, and then those of the program above."""
+        """Take broadcasts about members first, and then those of the application."""
         updates = self._updates.take(space, count)
         if self._user_updates:
             updates += self._user_updates.take(space - _size(updates), count - len(updates))

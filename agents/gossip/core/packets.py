@@ -60,7 +60,8 @@ def emit_packet(
 ) -> bytes:
     """One datagram of messages that were emitted before.
 
-    Members need not compress, and in Python that takes longer than all else they do.
+    Packets are not compressed: that is optional, and in Python it would take longer than all the
+    other work of a member.
     """
     data = messages[0] if len(messages) == 1 else _compound(messages)
     if crc:

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
 
 # Pings for others at a time: with 1000 members all would have to lose their target together.
 MAX_RELAYED: Final = 1024
-# A member that is probed out of turn has been silent already, so others are asked this soon.
+# The target of an extra probe has been silent already, so the indirect pings start this soon.
 QUICK_TIMEOUT_S: Final = 0.1
-# The share of an interval by which a probe may be early, to be sent when the process is awake
-# anyway: to wake an idle process costs more than all else that a probe does.
+# The share of an interval by which a probe may be early, to be sent while the process is awake
+# anyway.  Waking an idle process costs more than the probe itself.
 SLACK: Final = 0.25
 # Probes use the lower half of the 32-bit sequence numbers, and link tests the upper half.
 PROBE_SEQUENCES: Final = 1 << 31
@@ -52,9 +52,9 @@ class _Probe:
     member: MemberRecord
     since: float
     until: float
-    # In regular order, or on request.
+    # True for the probe of an interval, and False for an extra one on request.
     is_periodic: bool
-    # None once others were asked.
+    # None once the indirect pings have been requested.
     relay_at: float | None
     helpers: list[MemberRecord] = field(default_factory=list)
     nacks: int = 0
@@ -96,7 +96,7 @@ class Prober:
         self._relayed: dict[int, _Relayed] = {}
 
     def probe(self, name: str, now: float, *, at_most: int | None = None) -> None:
-        """Probe a member out of turn, unless it is being probed or ``at_most`` others are."""
+        """Send an extra probe, unless the member is being probed or ``at_most`` others are."""
         member = self._table.get(name)
         if member is None or name == self._table.own_name or member.state in GONE:
             return
@@ -161,7 +161,7 @@ class Prober:
         return min(times)
 
     def handle_timer(self, now: float) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         for seq, relayed in list(self._relayed.items()):
             if relayed.until <= now:
                 del self._relayed[seq]

@@ -160,7 +160,7 @@ class PodRoutes:
                 self._reroute(name)
 
     def _reroute(self, name: str) -> None:
-        """The way to a node has changed."""
+        """Recompute the routes to a node whose path has changed."""
         if name in self._nodes:
             self._open.update(self._nodes[name][2])
 
@@ -206,7 +206,7 @@ class PodRoutes:
 
     @property
     def lost(self) -> list[tuple[Prefix, str]]:
-        """Subnets of this node that it has to leave to others, with the names of these."""
+        """Return the subnets that this node must cede, with the names of their other owners."""
         own = self._own_name
         shared = ((subnet, self._owners[subnet]) for subnet in sorted(self._shared))
         return [(subnet, owners[0]) for subnet, owners in shared if own in owners[1:]]

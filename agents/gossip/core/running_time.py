@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
-# Timers are often late by some milliseconds; by so much only if the process did not run.
+# Timers are often a few milliseconds late.  A delay of this length means that the process did not
+# run.
 STALL_S: Final = 0.1
 # To read what has arrived during a stall, before any timer counts as expired.
 READING_S: Final = 0.05

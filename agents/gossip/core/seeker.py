@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 # Waits between attempts to find members: at the start all begin together, later as in serf.
 SEEK: Final = BackoffPolicy(0.05, 30.0)
-# A member that has found nobody in this many attempts may have links to only a few seeds.
+# A member that has found no other in this many attempts may have links to only a few seeds.
 ATTEMPTS_BEFORE_ASKING_ALL: Final = 3
 
 

@@ -110,8 +110,8 @@ class Selection:
     def listeners(self, now: float) -> list[MemberRecord]:
         """Return gossip targets: dead members too for a while, but none that left.
 
-        All get their turn in a random order.  memberlist samples independently, and so more often
-        misses a member.
+        Targets are chosen round robin, in a random order.  memberlist samples independently, and so
+        more often misses a member.
         """
         count = self._settings.gossip_members
         if not self._settings.extensions:

@@ -42,7 +42,7 @@ class GossipSettings:
         return self.transmit_multiplier * math.ceil(math.log10(members + 1))
 
     def sync_every_s(self, members: int) -> float:
-        """How often two members compare all they know: less often in a large cluster."""
+        """Return the interval of the full state exchange, which is longer in a large cluster."""
         if members <= SYNC_THRESHOLD:
             return self.sync_interval_s
         return self.sync_interval_s * (

@@ -51,7 +51,7 @@ _LENGTH_SIZE: Final = 4
 
 
 class MemberState(enum.IntEnum):
-    """What others think of a member; DEAD is what serf calls failed."""
+    """The state of a member as others see it; serf calls DEAD "failed"."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -120,7 +120,7 @@ class StreamReader:
         self._reading = _read(self._input, keys, label)
 
     def receive_data(self, data: bytes) -> StreamMessage | None:
-        """The message once it is whole; GossipMessageError as soon as it cannot become one."""
+        """Return the message once it is complete; raises GossipMessageError for invalid data."""
         self._input.feed(data)
         try:
             next(self._reading)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.streams import MemberRecord
 
-# A subnet without pods is kept so long: the next pods often follow soon.
+# A subnet without pods is kept for this long, because new pods often follow soon.
 KEEP_EMPTY_S: Final = 30.0
 
 

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 TAGS: Final = b"\xff"
 ROLE: Final = "node"
-# Tags are read again with each change of any member, so those of so many nodes are remembered.
+# The size of the cache of parsed tags, which are read again with each change of any member.
 MAX_PARSED: Final = 4096
-# Those that others find a node and its pods by.
+# The tags by which other nodes find a node and its pods.
 LINKS: Final = "links"
 NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", "ports")
 ALL_LINKS_OK: Final = "ok"

@@ -72,7 +72,7 @@ PEER_CHECK_S: Final = 1.0
 # Who is notified when this node stops: members outside the cluster, and nodes.
 MAX_LEAVE: Final = 32
 LEAVE_NODES: Final = 3
-# The sockets get so long to send it.
+# The time that the sockets get to send the leave message.
 SENDING_S: Final = 0.02
 # How often to look for subnets without pods.
 EMPTY_CHECK_S: Final = 10.0
@@ -125,7 +125,7 @@ class GossipNode(NodeNetwork):
         # It takes a subnet when it has heard of those of others.
         self._checks_peers = config.joins_later or bool(self._subnets.remembered())
         if self._checks_peers:
-            # Where their pods are may have changed: any record they send is newer than this.
+            # Their subnets may have changed, so any record that they send supersedes this one.
             others = {
                 name: record._replace(incarnation=0, meta=b"") for name, record in others.items()
             }
@@ -342,7 +342,7 @@ class GossipNode(NodeNetwork):
                     text = reports.state_change(self._member, member.name, accuser)
                     self._env.log_event(f"member {STATES[member.state]}", text)
                 if member.state is not MemberState.SUSPECT:
-                    # Who is suspected keeps its routes.
+                    # A suspected member keeps its routes.
                     if member.state is MemberState.ALIVE:
                         self._learn(member)
                     self._routes.update(member)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 TUNNEL: Final = "tunl0"
-# Of the node's network, the outer header takes so much.
+# The size of the tunnel's outer header.
 OVERHEAD: Final = 20
 PROTOCOL: Final = "gossip"
 # Pods reach the world with their node's address.

@@ -26,7 +26,7 @@ def generated_key(cluster_secret: str) -> bytes:
 class KeyFile:
     """Keeps a node's keys for its next start, with those of the cluster file.
 
-    If the cluster file has other keys than then, it counts.
+    If the cluster file's keys have changed since then, they replace the stored ones.
     """
 
     def __init__(self, path: Path, configured: Sequence[bytes], log: logging.Logger) -> None:

@@ -25,10 +25,11 @@ if TYPE_CHECKING:
 MAX_CLIENTS: Final = 64
 # Lines of the log that a new monitor gets first, as from a serf agent.
 MAX_LINES: Final = 512
-# What a client may have unread; then it misses events and lines, as with serf, which keeps 512.
+# The limit of a client's unread output.  Beyond it, the client misses events and lines, as with
+# serf, which keeps 512.
 MAX_UNREAD: Final = 1 << 17
 _READ_SIZE: Final = 1 << 14
-# How late clients may hear of the end of a query.
+# The longest delay before clients are notified of the end of a query.
 FLUSH_S: Final = 0.1
 
 

@@ -70,7 +70,7 @@ class SerfTools:
             server.close_clients()
 
     def event(self, event: Event) -> None:
-        """Take in what happened."""
+        """Handle an event of the member."""
         self._server.event(event)
         if self._vote is not None:
             self._vote.receive(event)

@@ -1,4 +1,4 @@
-"""Where the mesh and the protocols that travel in it meet.
+"""The interface between the mesh and the protocols that it carries.
 
 A protocol, such as the ring of addresses, implements ``Channel`` and sends through the
 ``ChannelSender`` that ``Mesh.add_channel`` returns.  All payloads are bytes as they travel.
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 
 class MeshError(WireError):
-    """What a peer sent cannot be used; the connection that brought it is closed with this reason.
+    """A peer sent invalid data; its connection is closed with this reason.
 
-    Who raises it has changed nothing.
+    Code that raises it must leave its state unchanged.
     """
 
 
@@ -31,16 +31,16 @@ class Channel(Protocol):
     """The receiving side of one gossip channel."""
 
     def full_state(self) -> bytes | None:
-        """Everything, for a new neighbour and for the gossip of every 30 s; None: nothing yet."""
+        """Return the whole state, for a new neighbour and the periodic gossip; None if empty."""
 
     def merge_gossip(self, data: bytes, *, now: float) -> bytes | None:
-        """Take in a neighbour's gossip; returns what was new, to pass on.  None: nothing."""
+        """Merge a neighbour's gossip; return the new part to relay, or None if there is none."""
 
     def merge_broadcast(self, sender: int, data: bytes, *, now: float) -> bytes | None:
-        """Take in a broadcast that ``sender`` started; returns what is passed on along its way."""
+        """Merge a broadcast that ``sender`` started; return the part to relay, or None."""
 
     def receive_unicast(self, sender: int, data: bytes, *, now: float) -> None:
-        """Take in what ``sender`` sent to this peer alone."""
+        """Handle a message that ``sender`` sent only to this peer."""
 
     def merge_waiting(self, waiting: bytes, newer: bytes) -> bytes:
         """Join two updates that wait for the same connection; ``newer`` if it replaces the other.
@@ -60,9 +60,9 @@ class PeerConnection(NamedTuple):
 
 
 class Connections(Sequence[PeerConnection]):
-    """All connections of a peer, and what follows from them; equal to a tuple of them.
+    """All connections of a peer, with derived sets; it compares equal to a tuple of them.
 
-    That is computed once for all who have them: in a simulation every peer knows those of all.
+    The sets are computed once and shared, because in a simulation every peer holds every record.
     """
 
     def __init__(self, connections: Iterable[PeerConnection]) -> None:
@@ -97,7 +97,7 @@ class Connections(Sequence[PeerConnection]):
 
     @cached_property
     def listening(self) -> dict[int, str]:
-        """Where the other ends listen; without a port for those that opened the connection."""
+        """The peers' listening addresses; those that opened their connection have no port."""
         return {
             each.peer: each.address if each.is_outbound else each.address.rpartition(":")[0]
             for each in self
@@ -105,12 +105,12 @@ class Connections(Sequence[PeerConnection]):
 
     @cached_property
     def names(self) -> frozenset[int]:
-        """The other ends."""
+        """The names of the connected peers."""
         return frozenset([each.peer for each in self])
 
     @cached_property
     def established(self) -> frozenset[int]:
-        """The other ends of those that pass frames."""
+        """The names of the peers whose connections carry frames."""
         return frozenset([each.peer for each in self if each.is_established])
 
 
@@ -137,7 +137,7 @@ class Peers(Protocol):
         """This peer."""
 
     def get(self, name: int) -> Peer | None:
-        """None: no such peer, or one that cannot be reached any more."""
+        """Return a peer, or None if it is unknown or no longer reachable."""
 
     def all(self) -> Iterable[Peer]:
         """Every peer that can be reached, in the order of names."""
@@ -156,4 +156,4 @@ class ChannelSender(Protocol):
         """True if any neighbour gets the broadcasts of ``origin`` from this peer."""
 
     def unicast(self, peer: int, data: bytes) -> bool:
-        """Send to one peer; False if no way to it is known, and nothing was sent."""
+        """Send to one peer; return False, and send nothing, if there is no route to it."""

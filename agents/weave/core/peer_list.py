@@ -1,4 +1,4 @@
-"""Which Kubernetes Node each peer is, and who takes over the addresses of one whose Node is gone.
+"""Maps peers to Kubernetes Nodes, and elects the peer that takes over from a deleted Node.
 
 As upstream, both are stored in annotations of one ConfigMap, which has a new version for each
 change: of several peers that want the addresses of the same one, only one can write its name.
@@ -23,8 +23,7 @@ PEERS: Final = f"{PREFIX}peers"
 def nodes_of(annotations: Annotations) -> dict[str, str]:
     """The names of the Nodes, by those of their peers.
 
-    A list that people have damaged counts as empty: nodes write themselves into a new one when they
-    start.
+    A damaged list counts as empty: nodes add themselves to a new one when they start.
     """
     try:
         peers = json.loads(annotations.get(PEERS, "{}")).get("Peers") or ()
@@ -36,9 +35,9 @@ def nodes_of(annotations: Annotations) -> dict[str, str]:
 def add(annotations: Annotations, peer: str, cluster: Mapping[str, str]) -> dict[str, str]:
     """A peer has started.  Any claim on its addresses is cancelled.
 
-    ``cluster`` has the Nodes of all peers that it knows.  Who makes the list writes all of them:
-    one can own addresses, and be lost, before it has written anything itself.  In a list that is
-    there, others are missing because they were taken over.
+    ``cluster`` has the Nodes of all known peers.  The peer that creates the list adds all of them,
+    because a peer can own addresses and fail before it has written anything.  Peers that are
+    missing from an existing list were taken over, and are not added.
     """
     changed = {key: value for key, value in annotations.items() if key != _taker(peer)}
     nodes = nodes_of(annotations)
@@ -50,7 +49,7 @@ def add(annotations: Annotations, peer: str, cluster: Mapping[str, str]) -> dict
 
 
 def begin_takeover(annotations: Annotations, peer: str, taker: str) -> dict[str, str] | None:
-    """Write down who takes over a peer's addresses; None if another peer does, or has done it."""
+    """Record the peer that takes over the addresses; None if another one does or has done it."""
     nodes, other = nodes_of(annotations), annotations.get(_taker(peer), taker)
     if peer not in nodes or (other != taker and other in nodes):
         return None

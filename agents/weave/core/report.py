@@ -1,4 +1,4 @@
-"""The state of a peer as ``weave report`` prints it; ``status.py`` has the texts for people."""
+"""The state of a peer as ``weave report`` prints it; ``status.py`` renders it as text."""
 
 from __future__ import annotations
 

@@ -37,12 +37,12 @@ class Addresses:
         self._retry_at = 0.0
 
     def cancel_requests(self) -> None:
-        """Fail the requests that wait, because the router has ended."""
+        """Fail the pending requests, because the router has stopped."""
         for request in [*self._waiting]:
             self.allocator.cancel(request)
 
     async def run(self) -> None:
-        """Repeat requests that wait, until cancelled."""
+        """Retry pending requests periodically, until cancelled."""
         now = asyncio.get_running_loop().time
         while True:
             self._retry_at, due_at = now() + RETRY_S, None

@@ -84,18 +84,18 @@ if TYPE_CHECKING:
 # The bridge's port to the mesh.
 PORT_DEVICE: Final = "vethwe-bridge"
 STORE: Final = "var/lib/weave/addresses.json"
-# Changes of the vote on the first ring are collected for so long.
+# Changes of the vote on the first ring are batched for this time.
 COLLECT_S: Final = 0.02
 # Delay before a node requests its own address again.
 RETRY_S: Final = 1.0
-# How long a node waits for the first words of a peer.
+# How long a node waits for the first state of a peer.
 HEAR_S: Final = 2.0
 
 
 def peer_name(node: UnderlayEntry) -> int:
     """A node's name in the mesh, which is the address of its bridge, too.
 
-    Upstream makes it of the machine's identity; a node's is its name and address.
+    Upstream derives it from the machine's identity, which here is the node's name and address.
     """
     return _peer_name(node.name, node.ip)
 
@@ -137,7 +137,7 @@ class WeaveNode(NodeNetwork):
         self._store = KeptFile(config.root / STORE, env.log)
         # Why the last connection with a peer ended.
         self._ended: dict[int, str] = {}
-        # Why programs that are no nodes could not join.
+        # Why peers other than nodes could not join.
         self._rejections = RateLimitedWarnings()
         # Set when the ring or an address has changed; with ``inOrder`` also the topology.
         self._changed = asyncio.Event()
@@ -293,7 +293,8 @@ class WeaveNode(NodeNetwork):
             await self._wait_for_others(heard)
             joins_alone = self._machine.config.joins_later
             group.create_task(
-                self._takeover.run(kubeconfig, servers, at_once=joins_alone), name="weave.takeover"
+                self._takeover.run(kubeconfig, servers, joins_alone=joins_alone),
+                name="weave.takeover",
             )
             if joins_alone and not self._allocator.ring.owned_by(self._name):
                 await self._takeover.until_listed()
@@ -341,7 +342,7 @@ class WeaveNode(NodeNetwork):
                     connection = self._mesh.connections.get(peer_name(node))
                     if connection is not None:
                         connection.failed("removed", now=asyncio.get_running_loop().time())
-                    # Else it would be dialled for ever, and at an address that is now unassigned.
+                    # Otherwise it would be dialed forever, at an address that is now unassigned.
                     self._daemon.forget([node.ip])
                     self._node_addresses.remove(node.underlay, node.ip)
             self._nodes = tuple(node for node in self._nodes if node.name != lost.name)
@@ -354,7 +355,7 @@ class WeaveNode(NodeNetwork):
             await self._takeover.leave()
 
     def _restart_ipam(self, idents: Sequence[str]) -> None:
-        """Others own all addresses of this peer: it gave them away, or its Node was deleted."""
+        """Restart IPAM after this peer gave its addresses away, or its Node was deleted."""
         if self._is_removed:
             return
         self._dataplane.hide()
@@ -493,7 +494,7 @@ class WeaveNode(NodeNetwork):
     # -- what can be seen --------------------------------------------------------------------------
 
     def reaches(self, node: str) -> bool:
-        """Whether the mesh has a way to the node's peer."""
+        """Return whether the mesh has a route to the node's peer."""
         names = (peer_name(each) for each in self._nodes if each.name == node)
         return any(name in self._mesh.routes.unicast for name in names)
 

@@ -88,7 +88,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
     # -- what the network on the node calls --------------------------------------------------------
 
     def connect(self, peers: Iterable[str], *, replace: bool = False) -> None:
-        """Configure peers, given as ``IP[:PORT]`` as people see them; raises MeshError."""
+        """Configure peers, given as ``IP[:PORT]`` with emulated addresses; raises MeshError."""
         self._mesh.connect(map(self._addresses.real, peers), replace=replace, now=self._loop.time())
         self.update()
 
@@ -186,7 +186,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
         addresses, address = self._addresses, connection.address
         try:
             if addresses.is_on_host(address):
-                # There is no way for datagrams until the peer has sent one.
+                # The destination of datagrams is unknown until the peer has sent one.
                 ip, _, port = address.rpartition(":")
                 await self._loop.create_connection(
                     lambda: _Socket(self, connection), ip, int(port), local_addr=(addresses.host, 0)
@@ -262,7 +262,7 @@ class _Socket(asyncio.Protocol):
             self._daemon.opened(self, self._connection)
 
     def begin(self, connection: Connection) -> None:
-        """An accepted connection is taken up."""
+        """Start an accepted connection, which the rate limit has admitted."""
         assert self._transport is not None
         self._connection = connection
         self._transport.resume_reading()
@@ -317,5 +317,5 @@ class _Socket(asyncio.Protocol):
 
 
 def _text_of(error: Exception) -> str:
-    """What the system calls an error, without its number."""
+    """Return the system's message for an error, without its number."""
     return reason_of(error) if isinstance(error, OSError) else str(error)

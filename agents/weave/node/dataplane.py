@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 BRIDGE: Final = "weave"
-# The own ranges: what comes for them from outside keeps its source address.
+# The set of this node's ranges; external traffic to them keeps its source address.
 NO_MASQUERADE: Final = "weaver-no-masq-local"
 _JUMP: Final = "-A POSTROUTING -j WEAVE\n"
 _NAT: Final = """*nat
@@ -70,7 +70,7 @@ class Dataplane:
         return any(link.name == name for link in self._linux.links())
 
     def add_port(self, name: str) -> Tap:
-        """Add a port to the bridge whose wire is a program."""
+        """Add a TAP port to the bridge, for the router."""
         if self._exists(name):
             self._linux.link_del(name)
         self._linux.link_add(name, "tap", mtu=self.mtu)
@@ -90,7 +90,7 @@ class Dataplane:
         return format_mac(self._linux.link(BRIDGE).mac)
 
     def expose(self, address: Address, *, skip_nat: bool = False) -> None:
-        """Give the bridge an address: the node reaches pods, and pods the world through it."""
+        """Give the bridge an address, through which the node and its pods reach each other."""
         self._exposed = self._exposed or address
         if address.ip not in self.addresses:
             subnet = Prefix.of(*address)

@@ -30,7 +30,7 @@ _FIELD: Final = re.compile(r"\{\{ *((?:\.\w+)+) *\}\}")
 
 
 class Router(Protocol):
-    """What the API can do with a node beyond giving addresses."""
+    """The operations of the API other than address allocation."""
 
     def report(self) -> Mapping[str, Any]:
         """The node's state."""
@@ -39,7 +39,7 @@ class Router(Protocol):
         """Connect to more peers, or to others; raises MeshError for an invalid one."""
 
     def forget(self, peers: Sequence[str]) -> None:
-        """Connect to some peers no more."""
+        """Stop connecting to some peers."""
 
     def expose(self, address: Address, *, skip_nat: bool) -> None:
         """Give the node itself an address in the network."""

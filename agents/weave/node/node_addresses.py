@@ -56,7 +56,7 @@ class NodeAddresses:
             del self._emulated[real]
 
     def shown(self, address: str) -> str:
-        """``IP[:PORT]`` as people see it: emulated, if it is a node's."""
+        """Return ``IP[:PORT]`` as users see it: with the emulated address, if it is a node's."""
         return _replace_ip(address, self._emulated)
 
     def real(self, address: str) -> str:

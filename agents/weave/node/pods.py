@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 IFNAME: Final = "eth0"
 # The ID of a sandbox.
 SANDBOX: Final = re.compile(r"[0-9a-f]{64}")
-# Upstream's configuration, which people look for; pods are connected without reading it.
+# Upstream's configuration file, which users expect to find; the plugin does not read it.
 CONF_FILE: Final = "etc/cni/net.d/10-weave.conflist"
 CONF: Final = """{
     "cniVersion": "0.3.0",
@@ -186,7 +186,7 @@ class WeavePods:
     async def collect(self, live: Collection[str]) -> tuple[str, ...]:
         """Release the addresses of sandboxes that are not in ``live``; returns their IDs."""
         owners = self._addresses.allocator.owned
-        # Addresses that people have claimed under other names are theirs to free.
+        # Addresses that users have claimed under other names stay until the users free them.
         dead = sorted(each for each in owners if SANDBOX.fullmatch(each) and each not in live)
         for container_id in dead:
             await self.delete(container_id, f"cni-{container_id}")

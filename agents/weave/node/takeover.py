@@ -28,12 +28,12 @@ if TYPE_CHECKING:
 
     Change = Callable[[Mapping[str, str]], Mapping[str, str] | None]
 
-# Nodes that start together read the list within so long, one after another.
+# Nodes that start together spread their reads of the list over this time.
 SPREAD_S: Final = 5.0
-# A node that joins later is in the list before it owns addresses, unless the API server is so slow.
+# A node that joins later waits at most this long to be listed, before it owns addresses.
 LIST_WITHIN_S: Final = 5.0
-# How often the Node of an unreachable peer is queried: each peer does it as much
-# more rarely as there are peers.
+# The interval of queries for the Node of an unreachable peer.  It is multiplied by the number of
+# peers, so that their total rate is constant.
 POLL_S: Final = 1.0
 RETRY_S: Final = 5.0
 # The pause after another node has changed the list at the same time.
@@ -61,12 +61,12 @@ class Takeover:
         self._is_reached = is_reached
         self._client: RestClient | None = None
         self._is_listed = asyncio.Event()
-        # Peers that have lost their addresses and are in the list yet.
+        # Peers that have lost their addresses, but are still in the list.
         self._taken: set[int] = set()
         self._peer_gone = asyncio.Event()
 
     def peer_gone(self) -> None:
-        """A peer is out of reach."""
+        """Handle a peer that has become unreachable."""
         self._peer_gone.set()
 
     async def until_listed(self) -> None:
@@ -74,11 +74,11 @@ class Takeover:
         await wait_for_event(self._is_listed, LIST_WITHIN_S)
 
     async def run(
-        self, kubeconfig: KubeConfig, servers: ServerNetwork | None, *, at_once: bool
+        self, kubeconfig: KubeConfig, servers: ServerNetwork | None, *, joins_alone: bool
     ) -> None:
-        """Follow what becomes of other peers until cancelled.
+        """Monitor unreachable peers, and take over from deleted Nodes, until cancelled.
 
-        ``at_once``: no others start at the same time.
+        With ``joins_alone``, no other node starts at the same time, so there is no initial delay.
         """
         rng = self._env.rng
         async with RestClient(
@@ -89,7 +89,7 @@ class Takeover:
             network=servers,
         ) as client:
             self._client = client
-            await asyncio.sleep(0 if at_once else rng.random() * SPREAD_S)
+            await asyncio.sleep(0 if joins_alone else rng.random() * SPREAD_S)
             while True:
                 try:
                     await self._work()
@@ -104,7 +104,7 @@ class Takeover:
             await self._change(functools.partial(peer_list.remove, peer=format_name(self._peer)))
 
     async def _work(self) -> None:
-        """Do what there is to do now, or wait for something."""
+        """Perform the pending work, or wait until there is some."""
         if not self._is_listed.is_set():
             own = format_name(self._peer)
             await self._change(functools.partial(peer_list.add, peer=own, cluster=self._cluster))
@@ -124,7 +124,7 @@ class Takeover:
                     await self._take_over(peer, node)
 
     def _missing(self) -> list[int]:
-        """Peers that own addresses and are out of reach."""
+        """Return the peers that own addresses and are unreachable."""
         owners = self._addresses.allocator.ring.peers() - {self._peer}
         return sorted(peer for peer in owners if not self._is_reached(peer))
 
@@ -163,7 +163,7 @@ class Takeover:
             return None
 
     async def _change(self, change: Change) -> bool:
-        """Change the annotations, however often others do; False if ``change`` returns None."""
+        """Update the annotations, retrying on conflicts; False if ``change`` returns None."""
         assert self._client is not None
         while True:
             found = await self._read()

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.pod_network import Demo
 
-# Weave gives up a silent link after a minute.
+# Weave closes a silent connection after a minute.
 DETOUR_S: Final = 75.0
 
 

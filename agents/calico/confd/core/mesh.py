@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Mesh:
-    """Begins with the ``full`` configuration that ``configs`` has made last, of the plan."""
+    """Starts from ``full``, the last configuration that ``configs`` created for the plan."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Mesh:
     def change(self, nodes: Mapping[str, BgpNode | None]) -> SpeakerConfig | None:
         """The configuration with these other nodes, None for each that has gone.
 
-        Returns None if that takes a whole one; the files may lack these nodes then.
+        Returns None if that requires a full configuration; the files may then lack these nodes.
         """
         if not self._is_regular:
             return None

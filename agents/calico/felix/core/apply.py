@@ -241,7 +241,7 @@ class Dataplane:
                     ns.sysctl[f"net.ipv6.conf.{tunnel.name}.accept_dad"] = 0
         link = ns.link(tunnel.name)
         if link.mtu != tunnel.mtu:
-            # Like felix, go on with the old MTU if the lower device cannot carry the new one.
+            # Like felix, continue with the old MTU if the lower device cannot carry the new one.
             with contextlib.suppress(UsageError):
                 ns.link_set(tunnel.name, mtu=tunnel.mtu)
         self._sync_address(tunnel.name, tunnel.address)

@@ -48,7 +48,7 @@ class OtherNodes:
 
     @property
     def share_tunnel_address(self) -> bool:
-        """Whether a changed one has had a tunnel address in common: no ``difference`` then."""
+        """Whether a changed node has shared a tunnel address, which rules out ``difference``."""
         return self._shared
 
     def put_node(self, name: str, node: NodeInfo | None) -> None:
@@ -84,11 +84,11 @@ class OtherNodes:
             self._blocks[key] = block
 
     def forget_changes(self) -> None:
-        """The kernel has them, or gets a whole state."""
+        """Forget the changes, because the kernel has them or is about to get the full state."""
         self._old_nodes, self._old_blocks, self._shared = {}, {}, False
 
     def difference(self, state: State, me: NodeInfo) -> Difference:
-        """What the changes mean where all else is as in ``state``."""
+        """Return the effect of the changes on the kernel, if everything else is as in ``state``."""
         keys = {*self._old_blocks}
         for name in self._old_nodes:
             keys |= self._blocks_of.get(name, set())

@@ -110,7 +110,7 @@ class StateReader:
     ) -> None:
         """The endpoints of other nodes go to ``elsewhere``, and not into the State.
 
-        Other nodes and blocks go into the State, but their changes are news only for ``others``.
+        Other nodes and blocks go into the State, but their changes are reported only to ``others``.
         Only addresses and rules of the IP ``version`` are read.
         """
         self._version = version

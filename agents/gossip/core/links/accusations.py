@@ -68,7 +68,7 @@ class Accusations:
         return has_no_path and is_about_third and sender in self._links.down
 
     def notify_if_failed(self, alive: Alive, sender: int) -> None:
-        """Tell the sender of a record that its node has failed here, so that it can refute that."""
+        """Notify the sender of a record that its node counts as failed here, so it can refute."""
         failed = self._graph.failed.get(alive.ip)
         if failed is not None and failed.name == alive.node:
             suspicion = Suspect(failed.incarnation, failed.name, self._table.own_name)

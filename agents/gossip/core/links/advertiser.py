@@ -43,7 +43,7 @@ class Advertiser:
             self.update_at = min(self.update_at, max(now + COLLECT_S, self._changed_at + pause_s))
 
     def update(self, now: float) -> bool:
-        """Update the report, unless more news is imminent; return whether it changed."""
+        """Update the report, unless more results are imminent; return whether it changed."""
         self.update_at = math.inf
         links, tunnels = self._links, self._tunnels
         if links.is_sweeping:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
 
-# Updates wait so long for others to share their packets, and longer in a large cluster.
+# Updates wait this long to share packets with later ones, and longer in a large cluster.
 BATCH_S: Final = 0.005
 BATCH_EACH_NODE_S: Final = 0.0002
 # The copies of an update that are sent over a lossy link.

@@ -39,7 +39,7 @@ class Graph:
         self.last_resort_hops: dict[int, int] = {}
 
     def update(self, name: str, record: MemberRecord | None) -> int:
-        """Apply a member's new record, or its removal; return an address that it has given up."""
+        """Apply a member's new record, or its removal; return an address that it no longer has."""
         is_listed = (
             record is not None
             and record.state is not MemberState.LEFT

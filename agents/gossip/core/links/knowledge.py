@@ -1,4 +1,4 @@
-"""Tells SWIM's prober and gossip what the routing knows about the links, and takes its hints."""
+"""Gives SWIM's prober and gossip the routing's knowledge of the links, and takes their hints."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ class LinkState(enum.Enum):
 
 
 class Route(NamedTuple):
-    """The way of a ping to ``target``.
+    """The path of a ping to ``target``.
 
     With ``via``, it goes through the tunnel of an IP ``family`` to that neighbor, which is the
     target or a relay.

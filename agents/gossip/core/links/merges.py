@@ -1,7 +1,8 @@
 """Chooses the nodes to exchange the state with when a partition ends.
 
 Many links recover together, and one exchange with each side is enough.  It is unknown which nodes
-are on the same side, so they take turns, and those that an exchange has brought back are skipped.
+are on the same side, so they are tried one at a time, and those that an exchange has brought back
+are skipped.
 """
 
 from __future__ import annotations

@@ -186,7 +186,7 @@ class Router:
                 self._links.sweep(now)
         elif graph.is_suspected(record.ip) and not was_suspected:
             self.accusations.suspicion_began(now)
-            # The accuser's links may be broken, so every node tells the accused.
+            # The accuser's links may be broken, so every node notifies the accused.
             accused = record.ip if self._has_buddy_system else 0
             self._flooding.put(name, change.message, sender or graph.own, now, also_to=accused)
         elif needs_flooding:

@@ -73,7 +73,7 @@ class TunnelMonitor:
         return frozenset(route.via for route in self._failed if route.via != route.target)
 
     def neighbor_is_silent(self, neighbor: int, family: int, now: float) -> None:
-        """Test the way to a neighbor that does not respond to pod packets."""
+        """Test the tunnel to a neighbor that does not respond to pod packets."""
         route = Route(neighbor, neighbor, family)
         if not self._is_meaningful(route):
             self._links.check(neighbor, now)

@@ -21,7 +21,7 @@ MAX_ERROR: Final = 1.5
 MIN_HEIGHT: Final = 1e-5
 GAIN: Final = 0.25
 ADJUSTMENTS: Final = 20
-# The median of so many round trips of a member counts.
+# The number of a member's recent round trips whose median is used.
 ROUND_TRIPS: Final = 3
 # Longer ones are mistakes.
 MAX_ROUND_TRIP_S: Final = 10.0
@@ -32,7 +32,7 @@ PAYLOAD_VERSION: Final = 1
 
 
 class Coordinate(NamedTuple):
-    """A place.  ``height`` is the way from the member to the network that all its packets take."""
+    """A position.  ``height`` models the member's access link, which all its packets cross."""
 
     vector: tuple[float, ...] = (0.0,) * DIMENSIONS
     error: float = MAX_ERROR
@@ -97,7 +97,7 @@ class CoordinateClient:
         self._round_trips = {name: t for name, t in self._round_trips.items() if name in names}
 
     def update(self, name: str, other: Coordinate, round_trip_s: float) -> None:
-        """Take in a round trip to a member at ``other``."""
+        """Update the coordinate from a round trip to a member at ``other``."""
         if not 0 < round_trip_s <= MAX_ROUND_TRIP_S:
             return
         recent = self._round_trips.setdefault(name, deque(maxlen=ROUND_TRIPS))

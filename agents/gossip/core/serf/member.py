@@ -230,7 +230,7 @@ class SerfMember(Membership):
         return self._coordinates.own.emit()
 
     def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None:
-        """Learn where a member is."""
+        """Update the coordinates from a member's ack."""
         if not payload:
             return
         try:
@@ -275,7 +275,7 @@ class SerfMember(Membership):
                 self._leaving.discard(name)
         for event in state.events:
             if is_joining:
-                # What happened before this member was there is not news to it.
+                # Events from before this member joined are not delivered.
                 _remember(self._recent_events, event._replace(coalesce=True))
             else:
                 self._handle_event(event)

@@ -74,7 +74,7 @@ class UserEvent(NamedTuple):
 
 
 class Query(NamedTuple):
-    """A question to members; answers go to ``ip`` and ``port``."""
+    """A query to members; responses go to ``ip`` and ``port``."""
 
     time: int
     ident: int

@@ -281,7 +281,7 @@ class NameVote:
         self.matching = 0
 
     def receive(self, event: Event) -> None:
-        """Count an answer to the question."""
+        """Count a response to the conflict query."""
         if not isinstance(event, QueryResponded) or event.key != self._key or event.is_ack:
             return
         try:
@@ -294,7 +294,7 @@ class NameVote:
 
     @property
     def is_lost(self) -> bool:
-        """True if this member has to give up its name; without any answer it keeps it."""
+        """True if this member has lost its name to the other; without any response it keeps it."""
         return self.answers > 0 and self.matching <= self.answers // 2
 
 

@@ -87,7 +87,7 @@ class _Join(NamedTuple):
 
 @dataclass(slots=True)
 class _KeyResponses:
-    """What members have answered to a question about keys, of ``expected`` that were asked."""
+    """The responses to a query about keys, which was sent to ``expected`` members."""
 
     seq: int
     until: float
@@ -162,7 +162,7 @@ class RpcSession:
     # -- the connection ----------------------------------------------------------------------------
 
     def receive_data(self, data: bytes, *, now: float) -> None:
-        """Handle requests; raises GossipMessageError for what is none."""
+        """Handle requests; raises GossipMessageError for data that is not a request."""
         try:
             self._unpacker.feed(data)
             for value in self._unpacker:

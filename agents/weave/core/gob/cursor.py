@@ -6,8 +6,8 @@ from typing import Final
 
 from podwire.emulator.base.errors import WireError
 
-# Elements of all slices and maps of one stream, since an octet can become an object of hundreds:
-# the topology of 500 peers has 250,000 connections.  Go has no limit.
+# The limit of elements in all slices and maps of one stream, because one octet can decode to an
+# object of hundreds.  The topology of 500 peers has 250,000 connections.  Go has no limit.
 MAX_ELEMENTS: Final = 1 << 19
 
 

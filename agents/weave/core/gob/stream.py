@@ -1,4 +1,4 @@
-"""Streams: rows of messages that define a type or have a value."""
+"""gob streams: sequences of messages, each of which defines a type or carries a value."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 MAX_DEFINITIONS: Final = 64
 # Octets of one definition: upstream's have 70 at most.
 MAX_DEFINITION: Final = 4096
-# Definitions that begin many streams are read once: so many of them, each of so many octets.
+# The definitions at the start of a stream are cached: this many, each up to this size in octets.
 MAX_KNOWN: Final = 64
 MAX_KNOWN_SIZE: Final = 4096
 # Go numbers the types of a program from here on, and those of definitions from 16.

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.requests import ResultCallback
 
 CHANNEL: Final = "IPallocation"
-# How often to try again what waits.
+# The interval at which pending requests are retried.
 RETRY_S: Final = 5.0
-# Requests that wait at a time: a node has at most some hundred pods.  Upstream has no limit.
+# The limit of pending requests: a node has at most a few hundred pods.  Upstream has no limit.
 MAX_WAITING: Final = 1024
 # How often the owner of a claimed address may be out of reach.
 MAX_CLAIM_TRIES: Final = 5
@@ -150,7 +150,7 @@ class Allocator(Holdings):
         return self.ring.owner(ip) == self._node.name and self.holder(ip) is None
 
     def prime(self, callback: ResultCallback) -> Request:
-        """Answer as soon as there is a ring."""
+        """Complete the request as soon as there is a ring."""
         request = Request("", callback, "Prime")
         self._begin(request, self._primes, self._try_prime)
         return request
@@ -168,7 +168,7 @@ class Allocator(Holdings):
         self._store()
 
     def cancel(self, request: Request) -> None:
-        """Forget a request; it is answered with an error, if it has not been answered."""
+        """Cancel a request; unless it has completed, it fails with an error."""
         for waiting in (self.waiting, self.claims, self._primes):
             if request in waiting:
                 waiting.remove(request)  # type: ignore[arg-type]
@@ -276,7 +276,7 @@ class Allocator(Holdings):
         )
 
     def _try_waiting(self) -> None:
-        """Try everything that waits: claims first, since they need particular addresses."""
+        """Retry all pending requests; claims go first, as they need particular addresses."""
         self._primes = [request for request in self._primes if not self._try_prime(request)]
         self.claims = [request for request in self.claims if not self._try_claim(request)]
         self.waiting = [request for request in self.waiting if not self._try_allocation(request)]
@@ -340,7 +340,7 @@ class Allocator(Holdings):
             self._save(emit_stored(stored))
 
     def retry(self) -> None:
-        """Try again what waits: messages can be lost, and peers can come back.
+        """Retry pending requests, because messages can be lost and peers can return.
 
         Call it every RETRY_S.
         """
@@ -362,7 +362,7 @@ class Allocator(Holdings):
         self._send(peer, UnicastKind.RING_UPDATE, self.full_state())
 
     def announce(self) -> None:
-        """Broadcast a change, which is on the disk by then."""
+        """Broadcast a change; the caller has already stored it on disk."""
         self._store()
         self._mesh.broadcast(self.full_state())
 
@@ -373,7 +373,7 @@ class Allocator(Holdings):
         return self._payloads.emit(self.nicknames, votes, ring)
 
     def merge_waiting(self, waiting: bytes, newer: bytes) -> bytes:
-        """The newer state has all of the older one."""
+        """Return the newer state, which includes the older one."""
         return newer
 
     def merge_gossip(self, data: bytes, *, now: float) -> None:
@@ -381,7 +381,7 @@ class Allocator(Holdings):
         self._learn(None, data)
 
     def merge_broadcast(self, sender: int, data: bytes, *, now: float) -> bytes | None:
-        """Take in a state; what is passed on is this peer's own, which has all of it."""
+        """Merge a state, and return this peer's own state to relay, which then includes it."""
         self._learn(sender, data)
         if not self._mesh.passes_on(sender):
             return None
@@ -407,7 +407,7 @@ class Allocator(Holdings):
         self._store()
 
     def _learn(self, sender: int | None, data: bytes) -> None:
-        """Take in a peer's state; the sender of gossip is not known."""
+        """Merge a peer's state; the sender of gossip is unknown."""
         if self._payloads.knows_ring(data):
             return
         try:
@@ -481,10 +481,10 @@ class Allocator(Holdings):
     # -- peers that are gone -----------------------------------------------------------------------
 
     def take_over(self, peer: str) -> int:
-        """Own what a dead peer owned, by its name or nickname; returns how many addresses are free.
+        """Take over a dead peer's ranges, by name or nickname; return how many addresses are free.
 
-        If it is not dead, or another peer does the same, addresses are given twice until they hear
-        of each other.
+        If the peer is alive, or another peer also takes over, addresses are allocated twice until
+        their rings are merged.
         """
         nicknames = {each.name: each.nickname for each in self._mesh.peers.all()} | self.nicknames
         name, own = find_name(peer, nicknames), self._node.name

@@ -33,13 +33,13 @@ class Owner(Protocol):
         """Send claims to one peer; False if it cannot be reached."""
 
     def found_ring(self, peers: tuple[int, ...]) -> None:
-        """These peers were chosen."""
+        """Create the first ring from the peers that the vote has chosen."""
 
 
 class FirstRing:
     """``vote`` is None for a peer that has none, and waits for a ring.
 
-    ``soon`` calls a function within moments: changes until then are batched.
+    ``soon`` schedules a function after a short delay, so that changes until then are batched.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class FirstRing:
         self._waits = 0
 
     def want(self) -> None:
-        """A local request needs a ring."""
+        """Start the vote if necessary, because a local request needs a ring."""
         if not self.is_wanted:
             self.is_wanted = True
             # Proposals that compete cost many messages; ``propose`` comes again if that one fails.
@@ -75,14 +75,14 @@ class FirstRing:
         self._check()
 
     def learn(self, vote: Vote, claims: Mapping[NodeId, NodeClaims]) -> None:
-        """Take in what another peer knows of the vote."""
+        """Merge another peer's claims into the vote."""
         if not vote.learn(claims):
             return
         self._has_progress = len(vote.claims) > LARGE_VOTE
         if vote.proposer != vote.node:
             self._decide()
         elif not self._is_undecided:
-            # Who is heard of soon will be in the ring as well.
+            # Peers whose claims arrive during a short wait are included in the ring.
             self._is_undecided = True
             self._soon(self._decide_when_heard)
 
@@ -106,7 +106,7 @@ class FirstRing:
         self._check()
 
     def _notify_proposer(self, vote: Vote) -> bool:
-        """Notify the proposer; False if that is this peer, or out of reach."""
+        """Notify the proposer; return False if it is this peer or unreachable."""
         if vote.proposer == vote.node or vote.own is None:
             return False
         return self._owner.send_claims(vote.proposer.name, {vote.node: vote.own})

@@ -1,4 +1,4 @@
-"""Who has which address on this node."""
+"""The addresses of this node's containers."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ class Holdings:
         self.on_lost: Callable[[Sequence[str]], None] = lambda idents: None
 
     def restore(self, owned: Mapping[str, tuple[Address, ...]]) -> None:
-        """Take what was stored; the own ranges are known already."""
+        """Restore the stored allocations; the peer's ranges must already be set."""
         self.owned = dict(owned)
         for addresses in owned.values():
             for ip, _ in addresses:
                 self.space.use(ip)
 
     def lose_all(self) -> None:
-        """This peer owns nothing any more, so that no container has an address."""
+        """Drop all allocations, because this peer no longer owns any range."""
         lost = [*self.owned]
         self.owned.clear()
         if lost:
@@ -43,7 +43,7 @@ class Holdings:
         return tuple(address for address in self.owned.get(ident, ()) if address.ip in subnet)
 
     def holder(self, ip: int) -> str | None:
-        """Who has an address."""
+        """Return the container that has an address."""
         for ident, addresses in self.owned.items():
             if any(address.ip == ip for address in addresses):
                 return ident

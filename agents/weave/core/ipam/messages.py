@@ -27,12 +27,12 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-# States that are remembered: peers in one process get the same one after the other.
+# The size of the cache of parsed states: peers in one process receive the same state in a row.
 MAX_REMEMBERED: Final = 8
 
 
 class NodeId(NamedTuple):
-    """A peer in one of its lives."""
+    """Identifies one run of a peer; a restart gives it a new identity."""
 
     name: int
     uid: int
@@ -70,7 +70,7 @@ class Entry(NamedTuple):
 
 
 class RingState(NamedTuple):
-    """A ring as ``peer`` sends it; ``end`` is the first address behind its range."""
+    """A ring as ``peer`` sends it; ``end`` is the first address after its range."""
 
     start: int
     end: int

@@ -1,4 +1,4 @@
-"""Remembers payloads, so that the same one is neither written nor read nor passed on again."""
+"""Caches payloads, so that the same one is not encoded, parsed or relayed twice."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Payloads:
         return _digest(data) in self._known_rings
 
     def ring_merged(self, data: bytes) -> None:
-        """All of this payload's ring is in the own one now."""
+        """Record that this payload's ring has been merged into the local one."""
         self._known_rings[_digest(data)] = None
         if len(self._known_rings) > MAX_KNOWN_RINGS:
             del self._known_rings[next(iter(self._known_rings))]

@@ -13,17 +13,17 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.emulator.net.addr import Prefix
 
-    # Called with None, or with the reason why not.
+    # Called with None on success, or with the reason for the failure.
     ResultCallback = Callable[["AddressError | None"], None]
 
 
 class AddressError(PodwireError):
-    """A request for an address that cannot be granted, in upstream's words."""
+    """A request for an address cannot be granted; the message is upstream's."""
 
 
 @dataclass(eq=False, slots=True)
 class Request:
-    """Something that may have to wait; ``answer`` is called once."""
+    """A request that may have to wait; ``answer`` is called once with its result."""
 
     ident: str
     answer: ResultCallback
@@ -31,7 +31,7 @@ class Request:
     is_answered: bool = field(default=False, init=False)
 
     def finish(self, error: AddressError | None = None) -> None:
-        """Answer, if that has not been done."""
+        """Report the result, unless it has been reported already."""
         if not self.is_answered:
             self.is_answered = True
             self.answer(error)
@@ -39,14 +39,14 @@ class Request:
 
 @dataclass(eq=False, slots=True)
 class Allocation(Request):
-    """Wants an address in a subnet."""
+    """A request for any address in a subnet."""
 
     subnet: Prefix
 
 
 @dataclass(eq=False, slots=True)
 class Claim(Request):
-    """Wants this address.  With ``later`` it succeeds immediately, and the claim continues."""
+    """A request for one address.  With ``later`` it succeeds before the owner has agreed."""
 
     address: Address
     later: bool

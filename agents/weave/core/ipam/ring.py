@@ -22,18 +22,18 @@ if TYPE_CHECKING:
 
     Use = Callable[[Sequence[AddressRange]], bool]
 
-# How much a segment's version grows if a peer other than its owner gives it away.  It then wins
-# against what the owner changes by then.  Upstream's 100 are less than the pods that can start on
-# a node before others hear of it.
+# The increase of a segment's version when a peer other than its owner transfers it, so that the
+# transfer wins against the owner's concurrent changes.  Upstream's 100 is less than the number of
+# pods that can start on a node before the other peers learn of them.
 TAKEOVER: Final = 10_000
 
 
 class RingError(MeshError):
-    """A ring that cannot be merged with this one, in upstream's words."""
+    """A received ring cannot be merged with this one; the message is upstream's."""
 
 
 class TakenOverError(RingError):
-    """Others have shared out what this peer owned, and has given to containers."""
+    """Other peers have taken over ranges in which this peer has allocated addresses."""
 
 
 class Ring:
@@ -53,7 +53,7 @@ class Ring:
     # -- what is where -----------------------------------------------------------------------------
 
     def _end(self, entries: Sequence[Entry], at: int) -> int:
-        """The token behind an entry; that of the first one behind the last one."""
+        """Return the next entry's token, wrapping from the last entry to the first."""
         return entries[(at + 1) % len(entries)].token
 
     def _size(self, start: int, end: int) -> int:
@@ -112,7 +112,7 @@ class Ring:
         if given.end != self.addresses.end:
             self._split(given.end)
         elif self.entries[0].token != self.addresses.start:
-            # What the range's beginning has belongs to the last entry.
+            # Addresses before the first token belong to the last entry.
             self._split(self.addresses.start)
         for at, entry in enumerate(self.entries):
             if given.start <= entry.token < given.end:
@@ -120,7 +120,7 @@ class Ring:
                 self.entries[at] = Entry(entry.token, peer, entry.version + 1, size)
 
     def _split(self, token: int) -> None:
-        """Have an entry at ``token``, in a range of this peer."""
+        """Ensure that there is an entry at ``token``, which is in a range of this peer."""
         at = bisect_right([entry.token for entry in self.entries], token) - 1
         entry = self.entries[at]
         if entry.token != token:
@@ -165,7 +165,7 @@ class Ring:
     # -- merging -----------------------------------------------------------------------------------
 
     def merge(self, other: RingState, is_used: Use, nicknames: Mapping[int, str]) -> bool:
-        """Take in another peer's ring; True if that has changed this one.
+        """Merge another peer's ring; return True if this one has changed.
 
         ``is_used`` reports whether addresses of own ranges are in use.  Raises RingError.
         """
@@ -242,7 +242,7 @@ class Ring:
                 around = entry if entry.peer == own.peer else None
             merged.append(entry)
         for at, entry in enumerate(merged):
-            # A range that was cut without an address in use has less free ones now.
+            # A range that was split without an address in use now has fewer free ones.
             size = self._size(entry.token, self._end(merged, at))
             if entry.peer == self._peer and entry.free > size:
                 merged[at] = entry._replace(free=size)

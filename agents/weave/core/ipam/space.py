@@ -56,7 +56,7 @@ class Space:
         return max(0, bisect_left(self._used, part.end) - bisect_left(self._used, part.start))
 
     def _owned(self, wanted: AddressRange) -> Iterator[AddressRange]:
-        """The parts of a range that are own."""
+        """Return the parts of a range that this peer owns."""
         for start, end in self._ranges:
             part = AddressRange(max(start, wanted.start), min(end, wanted.end))
             if part.start < part.end:
@@ -88,14 +88,14 @@ class Space:
         largest: AddressRange | None = None
         for part in self._free_parts(wanted):
             block = _largest_block(part)
-            # The last of equals.
+            # Among equally large blocks, the last one wins.
             if largest is None or block.end - block.start >= largest.end - largest.start:
                 largest = block
         if largest is None:
             return None
         start, end = largest
         if 2 * (end - start) > self.free_addresses(wanted) and end - start > 1:
-            # The upper half goes, the lower one stays.
+            # Donate the upper half, and keep the lower one.
             start = (start + end) // 2
         return AddressRange(start, end)
 

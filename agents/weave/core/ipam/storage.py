@@ -1,4 +1,4 @@
-"""What a node keeps on its disk: the ring, who has which address, and how it voted.
+"""The state that a node stores on disk: the ring, the containers' addresses, and its vote.
 
 A node that forgot its vote could help to choose two rings.
 """
@@ -62,7 +62,7 @@ def emit_stored(stored: Stored) -> str:
         "voter": stored.voter,
         "vote": stored.vote,
     }
-    # A line for each, so that people can read it; with ``indent`` json is ten times as slow.
+    # One line for each key keeps the file readable; with ``indent``, json is ten times as slow.
     lines = (f" {json.dumps(name)}: {json.dumps(value)}" for name, value in content.items())
     return "{\n" + ",\n".join(lines) + "\n}\n"
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 NO_PROPOSAL: Final = ProposalId(0, NodeId(0, 0))
 NO_CLAIMS: Final = NodeClaims(NO_PROPOSAL, NO_PROPOSAL, AcceptedValue((), NO_PROPOSAL))
-# Nodes in one vote: each life of a node counts.  Upstream has no limit.
+# The limit of nodes in one vote, in which each restart of a node counts.  Upstream has no limit.
 MAX_NODES: Final = 4096
 
 
@@ -69,12 +69,12 @@ class Vote:
 
     @property
     def proposer(self) -> NodeId:
-        """Who made the latest proposal that is known."""
+        """The node that made the latest known proposal."""
         latest = max((known.promise for known in self._claims.values()), default=NO_PROPOSAL)
         return latest.proposer
 
     def learn(self, claims: Mapping[NodeId, NodeClaims]) -> bool:
-        """Take in what others know; True if something was new, and ``decide`` has to be called."""
+        """Merge other nodes' claims; return True if any were new, so ``decide`` must run."""
         is_new = False
         for node, received in claims.items():
             known = self._claims.get(node)
@@ -92,7 +92,7 @@ class Vote:
         return is_new
 
     def decide(self) -> bool:
-        """Promise and accept what the rules ask for; True if that changes the own claims."""
+        """Promise and accept as Paxos requires; return True if this node's claims changed."""
         before = self._claims.get(self.node, NO_CLAIMS)
         promise = max(known.promise for known in self._claims.values())
         own = before._replace(promise=promise)

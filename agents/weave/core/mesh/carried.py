@@ -26,7 +26,7 @@ MAX_UNKNOWN_WAITING: Final = 4 << 20
 
 
 class Carried:
-    """A channel.  What an update is, only its class knows."""
+    """A gossip channel; each subclass defines the type of its updates."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -51,7 +51,7 @@ class Carried:
         raise NotImplementedError
 
     def payloads(self, update: Any) -> Sequence[bytes]:
-        """What is sent for an update, computed when it is."""
+        """Return the payloads for an update; they are computed at the time of sending."""
         raise NotImplementedError
 
 
@@ -82,7 +82,7 @@ class KnownChannel(Carried):
 
 
 class UnknownChannel(Carried):
-    """A channel that other peers use; an update is a row of payloads."""
+    """A channel that only other peers use; an update is a sequence of payloads."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)

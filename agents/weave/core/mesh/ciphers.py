@@ -27,7 +27,7 @@ def public_key_of(private_key: bytes) -> bytes:
 
 
 def session_key(private_key: bytes, their_public_key: bytes, password: bytes) -> bytes | None:
-    """The key that both ends compute; None if the public key is none."""
+    """Return the key that both ends derive; None if the public key is invalid."""
     try:
         shared = Box(PrivateKey(private_key), PublicKey(their_public_key)).shared_key()
     except (CryptoError, RuntimeError):

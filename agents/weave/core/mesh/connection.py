@@ -17,15 +17,15 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.sleeve import SleeveLink
     from podwire.emulator.net.stack.timers import Timer, Timers
 
-# For the header, from the moment the TCP connection is there.
+# The timeout for the header, from the moment the TCP connection opens.
 HEADER_S: Final = 10.0
 HEARTBEAT_S: Final = 30.0
-# Without any message for so long the connection is closed.
+# The connection is closed after this time without a message.
 SILENCE_S: Final = 60.0
 
 
 class FinalError(MeshError):
-    """An error that would come again at every attempt, so there is none."""
+    """A permanent error: every attempt would fail, so the address is not retried."""
 
 
 class Owner(Protocol):
@@ -84,7 +84,7 @@ class Connection:
         self.is_encrypted = False
         self.is_established = False
         self.close_reason = ""
-        # True once the TCP connection is there.
+        # True once the TCP connection is open.
         self.is_open = False
         self._heard_at = 0.0
         self._timers: list[Timer] = []
@@ -103,7 +103,7 @@ class Connection:
     # -- what the shell calls ----------------------------------------------------------------------
 
     def opened(self, *, now: float, datagram_address: tuple[str, int] | None = None) -> None:
-        """The TCP connection is there."""
+        """Start the handshake, because the TCP connection has opened."""
         self._owner.now = now
         self.is_open = True
         self._heard_at = now
@@ -118,7 +118,7 @@ class Connection:
         self.close(MeshError(reason))
 
     def receive_data(self, data: bytes, *, now: float) -> None:
-        """Take in what arrived."""
+        """Process data that was received over TCP."""
         if self.is_closed:
             return
         self._owner.now = now
@@ -132,7 +132,7 @@ class Connection:
                     self.notify("received", frame)
                     self._owner.received(self, frame[0], frame[1:])
                 if self.close_reason:
-                    # The message before this one ended it.
+                    # The previous message has closed the connection.
                     return
         except MeshError as error:
             self.close(error)
@@ -173,7 +173,7 @@ class Connection:
             watcher(kind, self.peer.nickname if self.peer else "", message)
 
     def close(self, error: MeshError) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self.is_closed:
             return
         self.close_reason = str(error) or "closed"

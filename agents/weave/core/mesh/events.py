@@ -1,4 +1,4 @@
-"""What ``Mesh.next_event`` gives."""
+"""The events that ``Mesh.next_event`` returns."""
 
 from __future__ import annotations
 

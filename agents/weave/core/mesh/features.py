@@ -19,7 +19,7 @@ _FEATURES: Final = Map(STRING, STRING)
 
 
 class Introduction(NamedTuple):
-    """Who is at the other end of a connection.
+    """The identity and features of the peer at the other end of a connection.
 
     ``overlays`` is None for a peer that does not name any.  ``trusts_us`` decides about the data
     plane only: it is encrypted unless both ends trust each other.

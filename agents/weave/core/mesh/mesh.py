@@ -1,4 +1,4 @@
-"""A peer of the mesh: its connections, what they carry, and what follows from it.
+"""A peer of the mesh: its connections, the gossip on them, and the resulting routes.
 
 ``Mesh`` has no sockets.  Its shell opens the connections it requests, reports inbound ones
 (``accept``), passes on octets and datagrams, and calls ``handle_timer``.  After each call it
@@ -46,12 +46,12 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.timers import Timer
 
 GOSSIP_S: Final = 30.0
-# Changes of the own record are collected for so long; then unreachable peers are forgotten too.
-# After a quiet second it is the first time, then twice as long each time: so a single change is
-# known immediately, and a burst of them costs little more than upstream's second each time.
+# Changes of this peer's record are batched, and unreachable peers are forgotten after each batch.
+# The first delay applies after a quiet second; it then doubles up to the second value.  A single
+# change is thus announced quickly, and a burst costs little more than with upstream's fixed second.
 FIRST_COLLECT_S: Final = 0.05
 COLLECT_S: Final = 1.0
-# New addresses are collected for so long before this peer connects to them.
+# The delay before this peer connects to new addresses, which batches them.
 CHOOSE_S: Final = 0.1
 # A choice examines all connections, so the delay grows in proportion beyond this number.
 CHOOSE_CONNECTIONS: Final = 10
@@ -72,9 +72,9 @@ def _same(address: str) -> str:
 class Mesh:
     """The peer ``name``.
 
-    ``new_key`` returns 32 unpredictable random octets.  ``shown_address`` translates the
-    address of a connection to what people see, ``can_connect`` is False for addresses that other
-    peers name, but that this one does not reach.
+    ``new_key`` returns 32 unpredictable random octets.  ``shown_address`` translates the address of
+    a connection to the one that users see.  ``can_connect`` is False for addresses that other peers
+    advertise, but that this one cannot reach.
     """
 
     def __init__(
@@ -95,7 +95,8 @@ class Mesh:
         self.shown_address = shown_address
         self._rng, self._new_key, self._can_connect = rng, new_key, can_connect
         # False for an address whose peer opens the connection if both have just found each other.
-        # Else there are two, and what was sent over one of them is lost.  Upstream lives with that.
+        # Otherwise there would be two connections, and messages on one of them would be lost, which
+        # upstream accepts.
         self.opens_first: Callable[[str], bool] = lambda address: True
         # False for the address of another implementation, which sends its record to only some of
         # its neighbours.
@@ -174,7 +175,7 @@ class Mesh:
         return self.timers.next_at()
 
     def handle_timer(self, *, now: float) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         self.now = now
         self.timers.run(now)
 
@@ -267,7 +268,7 @@ class Mesh:
             del self._attempts[connection.address]
             self.targets.connected(connection.address)
         else:
-            # It was not there yet when this peer tried to reach it, and has now come by itself.
+            # The peer was not running when this one dialed it, and has now connected itself.
             host = connection.address.rpartition(":")[0]
             attempt = self._attempts.get(f"{host}:{self.settings.port}")
             if attempt is not None and not attempt.is_open:
@@ -324,8 +325,8 @@ class Mesh:
         self._choosing = self.timers.at(when, self._choose)
 
     def _choose(self) -> None:
-        """Connect to those to whom it is time to."""
-        # Who is about to introduce itself counts, too: else there would be two connections with it.
+        """Open connections to the addresses whose next attempt is due."""
+        # Unidentified connections count too, because a second one to the same peer could result.
         links = [
             Link(each.address, each.is_outbound)
             for each in (*self.connections.values(), *self._unidentified)
@@ -415,7 +416,7 @@ class Mesh:
         return self._relay_unicast(peer, message)
 
     def broadcast(self, channel: Carried, origin: int, update: Any) -> None:
-        """Send a broadcast of ``origin`` on from here."""
+        """Relay a broadcast of ``origin`` to the neighbours that get it through this peer."""
         for name in self.routes.gossip_broadcast(origin):
             connection = self.connections.get(name)
             if connection is not None:
@@ -423,7 +424,7 @@ class Mesh:
                 self.has_output(connection)
 
     def gossip(self, channel: Carried, update: Any, *, but: int | None = None) -> None:
-        """Send an update to random neighbours, rather to those who lead to many peers."""
+        """Send an update to random neighbours, preferring those that lead to many peers."""
         shares = self.routes.gossip_shares
         names = [name for name in shares if name != but and name in self.connections]
         most = int(2 * math.log2(max(1, len(self.routes.gossip_unicast))))

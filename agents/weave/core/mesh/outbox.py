@@ -16,10 +16,10 @@ MAX_WAITING: Final = 16 << 20
 
 
 class Outbox:
-    """Everything leaves in the order in which it was first asked for.
+    """Messages are sent in the order in which they were first queued.
 
-    So who announces something and then writes to a peer can rely on it that the peer knows it.
-    Upstream sends unicasts immediately, before the gossip that waits.
+    A unicast therefore arrives after any gossip that was queued before it.  Upstream sends unicasts
+    immediately, ahead of queued gossip.
     """
 
     def __init__(self, own: int) -> None:

@@ -11,12 +11,12 @@ EVERY_S: Final = 0.05
 
 
 class Pace:
-    """Gives each connection the moment at which its turn comes."""
+    """Assigns each inbound connection the time at which it is admitted."""
 
     def __init__(self) -> None:
         self._next = -math.inf
 
     def delay(self, now: float) -> float:
-        """Seconds that the connection that has come ``now`` waits."""
+        """Return the seconds that a connection must wait if it arrives ``now``."""
         self._next = max(self._next, now - AT_ONCE * EVERY_S) + EVERY_S
         return max(0.0, self._next - now)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class _Graph:
-    """Who is connected with whom; ``established``: only where both ends report it."""
+    """The graph of peers; ``established`` limits it to connections that carry frames both ways."""
 
     def __init__(self, peers: Mapping[int, Peer], established: bool) -> None:
         self._peers = peers
@@ -52,10 +52,10 @@ class _Graph:
         return self._peers.keys() - reached.keys()
 
     def spread(self, start: int, stop: int | None = None) -> dict[int, int] | None:
-        """Go out from ``start`` in circles, each in the order of names.
+        """Search breadth first from ``start``, visiting each level in the order of names.
 
-        Returns who was reached, and through which neighbour of ``start``; with ``stop`` when its
-        turn comes, None if it never does.
+        Return the peers that were reached, each with the neighbour of ``start`` that leads to it.
+        With ``stop``, the search ends when it visits that peer, and returns None if it never does.
         """
         if start not in self._peers:
             return None
@@ -148,7 +148,7 @@ class Routes:
         return self._gossip.shares
 
     def broadcast(self, source: int) -> tuple[int, ...]:
-        """For frames: who gets a broadcast of ``source`` from here."""
+        """Return the neighbours to which this peer relays broadcast frames from ``source``."""
         return self._frames.broadcast(source)
 
     def gossip_broadcast(self, source: int) -> tuple[int, ...]:

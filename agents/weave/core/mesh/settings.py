@@ -1,4 +1,4 @@
-"""What the operator decides about a peer."""
+"""The settings of one peer."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 UDP_IP_HEADERS: Final = 28
 SEQUENCE_SIZE: Final = 8
 
-# Answers over TCP.
+# The tags of replies, which are sent over TCP.
 ESTABLISHED, FRAGMENTS_ARRIVE, SIZE_ARRIVES = 1, 2, 3
 
 FAST_HEARTBEAT_S: Final = 0.5
@@ -45,7 +45,7 @@ _OWN_HEADER: Final = bytes(HEADER_LEN)
 
 
 class _Window:
-    """Which of the last numbers have arrived."""
+    """A replay window: the recent sequence numbers that have arrived."""
 
     __slots__ = ("_highest", "_seen")
 

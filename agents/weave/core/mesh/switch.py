@@ -14,7 +14,7 @@ from podwire.emulator.net.wire.sleeve import MeshFrame
 if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.routes import Routes
 
-# Without frames for so long an address is forgotten (upstream's macMaxAge).
+# An address is forgotten after this time without frames (upstream's macMaxAge).
 MAC_AGE_S: Final = 600.0
 # Addresses of the whole mesh: 200 nodes with 110 pods, and room for what lies behind them.  New
 # ones are not learned beyond that; their frames are broadcast.  Upstream has no limit.

@@ -1,4 +1,4 @@
-"""Whom to connect to, and when to try again."""
+"""Chooses the addresses to connect to, and the times of retries."""
 
 from __future__ import annotations
 
@@ -14,20 +14,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
 RETRY: Final = BackoffPolicy(2.0, 360.0, factor=1.5, jitter=Jitter(least=0.5, spread=1.0))
-# A peer that has just been found, and opens connections between the two, gets so much time for it.
+# The time that a newly found peer gets to open the connection, if that is its responsibility.
 DEFER_S: Final = 0.5
 # A connection that lived for this long is reopened immediately.
 STABLE_S: Final = 60.0
 # Addresses that are tried at a time.  Peers report each other's, two for each peer at most.
 MAX_TARGETS: Final = 8192
-# Connections that are being opened at a time: others can name many addresses without a listener.
-# Upstream has no limit.  As many as a peer may have connections (200): those it does not begin with
-# are reached through others, whose votes on the first ring then go round and round.
+# The limit of concurrent connection attempts, because peers can advertise many addresses without a
+# listener.  Upstream has no limit.  It equals a peer's limit of connections (200): peers that are
+# not dialed at the start are reached through relays, and their votes on the first ring then
+# circulate.
 MAX_ATTEMPTS: Final = 256
 
 
 class TargetState(Enum):
-    """What is being done about an address."""
+    """The state of the attempts to connect to an address."""
 
     WAITING = "waiting"
     ATTEMPTING = "attempting"
@@ -169,7 +170,7 @@ class Targets:
             target.state = TargetState.CONNECTED
 
     def ended(self, address: str, error: str, now: float, *, forever: bool = False) -> None:
-        """An attempt failed, or a connection ended; ``forever`` if it always would."""
+        """Record a failed attempt or a closed connection; with ``forever``, never retry."""
         target = self.by_address.get(address)
         if target is None:
             return

@@ -130,7 +130,7 @@ class Topology:
             self._store(peer)
 
     def merge(self, payload: bytes) -> Merged:
-        """Take in records.  If the own name is new this peer's record has changed.
+        """Merge received records.  If this peer's name is among the new, its record has changed.
 
         Raises MeshError.
         """
@@ -147,7 +147,7 @@ class Topology:
                 # The payload has the same peer twice.
                 continue
             if peer.name == self._name:
-                # This peer had another life; its records must not outlive this one's.
+                # The record is from before this peer restarted; the current one must supersede it.
                 self._change_own(version=peer.version + 1)
             else:
                 self._store(peer, encoded)

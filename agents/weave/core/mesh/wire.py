@@ -59,7 +59,7 @@ class Wire:
         return out
 
     def receive_data(self, data: bytes) -> list[bytes]:
-        """Take in what arrived; returns the frames that are whole.  Raises MeshError."""
+        """Process received data, and return the complete frames.  Raises MeshError."""
         self._buffer += data
         frames: list[bytes] = []
         while self._read(frames):
