@@ -386,7 +386,7 @@ class Speaker:
         for peer in self._schedule.with_output():
             for connection in peer.connections.all():
                 if connection.out:
-                    found.append((connection.number, connection.data_to_send()))  # noqa: PERF401
+                    found.append((connection.number, connection.data_to_send()))
         return found
 
     # Commands

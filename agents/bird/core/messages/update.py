@@ -92,7 +92,7 @@ def withdrawals(afi: Afi, keys: Sequence[bytes], limit: int) -> list[bytes]:
     out: list[bytes] = []
     if afi is Afi.IPV4:
         for block in _chunks(keys, limit - HEADER_SIZE - _LENGTHS):
-            out.append(message(UPDATE, len(block).to_bytes(2, "big") + block + b"\0\0"))  # noqa: PERF401
+            out.append(message(UPDATE, len(block).to_bytes(2, "big") + block + b"\0\0"))
         return out
     head = bytes((0, afi, SAFI_UNICAST))
     for block in _chunks(keys, limit - HEADER_SIZE - _LENGTHS - 7):
