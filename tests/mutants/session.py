@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import enum
 import gc
 import importlib
@@ -101,7 +102,9 @@ class MutationSession:
         self._tests_by_line = baseline["tests_by_line"]
         # Otherwise, each fork would repeat the imports inside functions.
         for name in baseline["modules"]:
-            importlib.import_module(name)
+            # Some tests invent modules.
+            with contextlib.suppress(ModuleNotFoundError):
+                importlib.import_module(name)
 
     def _record_baseline(self) -> None:
         paths = {mutant.path for mutant in self._mutants}
