@@ -1,6 +1,6 @@
 """Enforces NetworkPolicies on a node; ``core/policies.py`` has the rules.
 
-Pods and namespaces are only followed while there are policies: they cost every node memory.
+Pods and namespaces are watched only once there is a policy, because they cost every node memory.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 
-# Changes are collected for so long.
+# The changes within this time are applied together.
 COLLECT_S: Final = 0.02
-# How often to look whether another program has put rules before ours.
+# How often to check whether another program has put rules before ours.
 CHECK_S: Final = 10.0
 # How long the first pods of a node wait for the policies; without an API server they then start.
 KNOWN_S: Final = 5.0
@@ -62,7 +62,7 @@ class PolicyKeeper:
         self._own: dict[str, tuple[tuple[str, ...], Mapping[str, Any]]] = {}
 
     async def add_pod(self, pod: Mapping[str, Any], ip: str) -> None:
-        """A pod of this node has got an address: its policies hold when this returns."""
+        """Add a pod of this node with its new address; its policies apply when this returns."""
         await self.until_known(pod)
         self.protect(pod, ip)
 
@@ -82,8 +82,10 @@ class PolicyKeeper:
             self._changed.set()
 
     def delete_pod(self, ip: str) -> None:
-        """A pod of this node has lost its address."""
-        self._own = {key: own for key, own in self._own.items() if ip not in own[0]}
+        """Forget the pod of this node that has lost an address."""
+        for key, (ips, _) in list(self._own.items()):
+            if ip in ips:
+                del self._own[key]
         self._changed.set()
 
     def rewrite(self) -> None:
@@ -94,12 +96,15 @@ class PolicyKeeper:
 
     def chains(self) -> list[WantedChain]:
         """Return the chains that it has written, for ``podwire diagnose``."""
-        return [each for table in self._tables for each in table.chains()]
+        chains = []
+        for table in self._tables:
+            chains += table.chains()
+        return chains
 
     async def run(self, kubeconfig: KubeConfig, servers: ServerNetwork | None = None) -> None:
-        """Follow the API server, over ``servers``, until cancelled.
+        """Watch the API server, over ``servers``, until cancelled.
 
-        Without it the last state holds.
+        While the server is unavailable, the last rules stay in the kernel.
         """
         self._apply()
         async with RestClient(
@@ -124,14 +129,15 @@ class PolicyKeeper:
         self._changed.set()
 
     async def _sync(self, informers: SharedInformers) -> None:
+        """Apply the policies after each change, and periodically."""
         policies = informers.informer(NETWORKPOLICIES)
-        follows_pods = False
+        watches_pods = False
         while True:
             await self._env.gate.before_sync()
             await informers.wait_synced()
             self._changed.clear()
-            if policies.lister.list() and not follows_pods:
-                follows_pods = True
+            if policies.lister.list() and not watches_pods:
+                watches_pods = True
                 for resource in (PODS, NAMESPACES):
                     informers.informer(resource).add_handler(self._object_changed)
                 continue
@@ -158,30 +164,44 @@ class PolicyKeeper:
         policies = self._informers.informer(NETWORKPOLICIES).lister.list()
         if not policies:
             return compile_policies(layout, (), (), {})
-        namespaces = {
-            each["metadata"]["name"]: labels_of(each)
-            for each in self._informers.informer(NAMESPACES).lister.list()
-        }
-        objects = {key: pod for key, (_, pod) in self._own.items()}
-        objects |= {key_of(each): each for each in self._informers.informer(PODS).lister.list()}
-        found = [self._pod(each, layout.version) for each in objects.values()]
-        return compile_policies(
-            layout, policies, [pod for pod in found if pod is not None], namespaces
-        )
+        namespaces = {}
+        for namespace in self._informers.informer(NAMESPACES).lister.list():
+            namespaces[namespace["metadata"]["name"]] = labels_of(namespace)
+        objects = {key: obj for key, (_, obj) in self._own.items()}
+        for obj in self._informers.informer(PODS).lister.list():
+            objects[key_of(obj)] = obj
+        pods = []
+        for obj in objects.values():
+            if (pod := self._pod(obj, layout.version)) is not None:
+                pods.append(pod)
+        return compile_policies(layout, policies, pods, namespaces)
 
     def _pod(self, obj: Mapping[str, Any], version: int) -> Pod | None:
-        """A pod in the pod network, with an address of this IP version."""
+        """Convert a Pod object; return None unless it has a pod address of this IP version."""
         meta, spec, status = obj["metadata"], obj["spec"], obj.get("status") or {}
-        own = self._own.get(key_of(obj))
-        ips = own[0] if own is not None else pod_ips(obj)
-        ip = next((each for each in ips if (":" in each) == (version == 6)), "")
+        ip = self._address(obj, version)
         if not ip or spec.get("hostNetwork") or status.get("phase") in ("Succeeded", "Failed"):
             return None
-        ports = {
-            port["name"]: ((port.get("protocol") or "TCP").lower(), int(port["containerPort"]))
-            for container in spec.get("containers") or ()
-            for port in container.get("ports") or ()
-            if port.get("name")
-        }
         is_local = spec.get("nodeName") == self._node_name
-        return Pod(meta["namespace"], meta["name"], ip, is_local, meta.get("labels") or {}, ports)
+        labels = meta.get("labels") or {}
+        return Pod(meta["namespace"], meta["name"], ip, is_local, labels, _named_ports(spec))
+
+    def _address(self, obj: Mapping[str, Any], version: int) -> str:
+        """Return a pod's address of an IP version, or ""."""
+        own = self._own.get(key_of(obj))
+        ips = own[0] if own is not None else pod_ips(obj)
+        for ip in ips:
+            if (":" in ip) == (version == 6):
+                return ip
+        return ""
+
+
+def _named_ports(spec: Mapping[str, Any]) -> dict[str, tuple[str, int]]:
+    """Return the protocol and the number of each named port of a pod's containers."""
+    ports = {}
+    for container in spec.get("containers") or ():
+        for port in container.get("ports") or ():
+            if port.get("name"):
+                protocol = (port.get("protocol") or "TCP").lower()
+                ports[port["name"]] = protocol, int(port["containerPort"])
+    return ports

@@ -20,7 +20,7 @@ class Labels(NamedTuple):
 
     def unmet(self, labels: Mapping[str, str]) -> list[Requirement]:
         """Return the terms that the labels do not satisfy."""
-        return [each for each in self.parsed.requirements if not each.matches(labels)]
+        return [term for term in self.parsed.requirements if not term.matches(labels)]
 
 
 class Block(NamedTuple):
@@ -66,23 +66,31 @@ class Policy:
         self.name: str = obj["metadata"]["name"]
         self.namespace: str = obj["metadata"]["namespace"]
         self.pods = _labels(spec.get("podSelector"))
-        types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if "egress" in spec else [])]
-        self.directions = [each.lower() for each in ("Ingress", "Egress") if each in types]
+        self.directions = _directions(spec)
 
     def selects(self, namespace: str, labels: Mapping[str, str]) -> bool:
-        """Whether the policy isolates a pod, in each of its ``directions``."""
+        """Return whether the policy isolates a pod, in each of its ``directions``."""
         return namespace == self.namespace and self.pods.parsed.matches(labels)
 
     def rules(self, direction: str) -> list[Rule]:
         """Return the rules for ``ingress`` or ``egress``."""
-        key = "from" if direction == "ingress" else "to"
-        return [
-            Rule(
-                tuple(map(_peer, each.get(key) or ())) or (None,),
-                tuple(map(_port, each.get("ports") or ())),
-            )
-            for each in self._spec.get(direction) or ()
-        ]
+        peers_field = "from" if direction == "ingress" else "to"
+        rules = []
+        for written in self._spec.get(direction) or ():
+            peers = tuple(map(_peer, written.get(peers_field) or ()))
+            ports = tuple(map(_port, written.get("ports") or ()))
+            rules.append(Rule(peers or (None,), ports))
+        return rules
+
+
+def _directions(spec: Mapping[str, Any]) -> list[str]:
+    """Return the directions in which a policy isolates its pods, ingress first."""
+    types = spec.get("policyTypes")
+    if not types:
+        types = ["Ingress"]
+        if "egress" in spec:
+            types.append("Egress")
+    return [name.lower() for name in ("Ingress", "Egress") if name in types]
 
 
 def _labels(selector: Mapping[str, Any] | None) -> Labels:
@@ -92,9 +100,13 @@ def _labels(selector: Mapping[str, Any] | None) -> Labels:
 def _peer(peer: Mapping[str, Any]) -> Block | Pods:
     if (block := peer.get("ipBlock")) is not None:
         return Block(block["cidr"], tuple(sorted(block.get("except") or ())))
-    pods, spaces = peer.get("podSelector"), peer.get("namespaceSelector")
-    return Pods(_labels(pods), None if spaces is None else _labels(spaces), pods is not None)
+    pod_selector = peer.get("podSelector")
+    namespaces = None
+    if peer.get("namespaceSelector") is not None:
+        namespaces = _labels(peer["namespaceSelector"])
+    return Pods(_labels(pod_selector), namespaces, has_pod_selector=pod_selector is not None)
 
 
 def _port(port: Mapping[str, Any]) -> Port:
-    return Port((port.get("protocol") or "TCP").lower(), port.get("port"), port.get("endPort"))
+    protocol = (port.get("protocol") or "TCP").lower()
+    return Port(protocol, port.get("port"), last=port.get("endPort"))

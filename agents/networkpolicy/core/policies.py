@@ -3,6 +3,18 @@
 Frames between pods of one bridge pass the chain FORWARD as well.  So each node decides about what
 its own pods receive and send: a pod that a policy selects gets and sends only what a rule accepts.
 Each IP version has the same chains, with separate sets.
+
+With a layout whose ``chain`` is NPC, the first packet of a connection takes this path:
+
+    FORWARD, from the bridge -> NPC-EGRESS   returns unless the source is isolated
+        -> NPC-EGRESS-CUSTOM                 the egress rules, each of which marks the packet
+        drops the packet if it has no mark
+    FORWARD, to the bridge -> NPC            accepts unless the destination is isolated
+        -> NPC-INGRESS                       the ingress rules, each of which accepts the packet
+    FORWARD, to the bridge                   drops the packet
+
+An egress rule only marks, because ACCEPT would skip the ingress rules of a destination on the same
+node.  A selector becomes an IP set, so the rules stay the same while pods come and go.
 """
 
 from __future__ import annotations
@@ -21,11 +33,17 @@ if TYPE_CHECKING:
 # Marks new connections that a rule for sent packets accepts; weave-npc's mark.
 ACCEPTED: Final = "0x40000/0x40000"
 MAX_COMMENT: Final = 255  # iptables' limit
+MAX_SET_NAME: Final = 31  # ipset's limit
+_DIGEST_LENGTH: Final = 24
 # By IP version, the packets that no policy stops: multicast, and neighbor discovery, without which
 # pods on one bridge could not reach each other.
 _ALWAYS_ALLOWED: Final = {
     4: ("-d 224.0.0.0/4",),
-    6: ("-d ff00::/8", *(f"-p ipv6-icmp -m icmp6 --icmpv6-type {kind}" for kind in (135, 136))),
+    6: (
+        "-d ff00::/8",
+        "-p ipv6-icmp -m icmp6 --icmpv6-type 135",
+        "-p ipv6-icmp -m icmp6 --icmpv6-type 136",
+    ),
 }
 
 
@@ -60,17 +78,17 @@ class Layout(NamedTuple):
         )
 
     def isolated(self, direction: str) -> str:
-        """The name of the set of pods that a policy selects for this direction."""
+        """Return the name of the set of pods that a policy selects for this direction."""
         return f"{self.set_prefix}isolated-{direction}"
 
 
 def _fixed_chains(layout: Layout) -> str:
+    """Return the input for iptables-restore that is the same for all policies."""
     chain = layout.chain
 
-    def allow(name: str, verdict: str) -> str:
-        return "\n".join(
-            f"-A {name} {each} -j {verdict}" for each in _ALWAYS_ALLOWED[layout.version]
-        )
+    def allow(name: str, target: str) -> str:
+        matches = _ALWAYS_ALLOWED[layout.version]
+        return "\n".join(f"-A {name} {match} -j {target}" for match in matches)
 
     return f"""*filter
 :{chain} - [0:0]
@@ -116,17 +134,26 @@ class Rules(NamedTuple):
 
 
 class _Match(NamedTuple):
-    """Packets from or to some addresses: words of a rule, and how a comment calls them.
+    """Some addresses: the words of a rule that match them, and their description in a comment.
 
-    ``pods`` are those behind the addresses, if it is about pods.
+    ``words`` is a template, since the addresses can be a packet's source or its destination.
+    ``pods`` are those behind the addresses, whose named ports a rule can refer to.
     """
 
     words: str
     comment: str
     pods: Sequence[Pod] = ()
 
+    def as_source(self) -> str:
+        return self.words.format(side="src", option="-s")
+
+    def as_destination(self) -> str:
+        return self.words.format(side="dst", option="-d")
+
 
 class _Compiler:
+    """Collects the IP sets and the lines of rules for one node, policy by policy."""
+
     def __init__(
         self, layout: Layout, pods: Sequence[Pod], namespaces: Mapping[str, Mapping[str, str]]
     ) -> None:
@@ -141,109 +168,125 @@ class _Compiler:
 
     def add(self, policy: Policy) -> None:
         """Add the rules of one policy."""
-        selected = [
-            pod for pod in self._pods if pod.is_local and policy.selects(pod.namespace, pod.labels)
-        ]
+        selected = []
+        for pod in self._pods:
+            if pod.is_local and policy.selects(pod.namespace, pod.labels):
+                selected.append(pod)
         if not selected:
             return
-        own = self._pod_match(selected, policy.namespace, policy.pods, "local")
+        own = self._pod_match(selected, policy.namespace, policy.pods, scope="local")
         for direction in policy.directions:
             self._isolate(direction, selected)
             for rule in policy.rules(direction):
-                for peer in self._peers(rule.peers, policy.namespace):
-                    source, destination = (peer, own) if direction == "ingress" else (own, peer)
-                    self._accept(direction, source, destination, rule.ports)
+                for peer in self._peer_matches(rule.peers, policy.namespace):
+                    if direction == "ingress":
+                        self._accept(direction, source=peer, destination=own, ports=rule.ports)
+                    else:
+                        self._accept(direction, source=own, destination=peer, ports=rule.ports)
 
     def _isolate(self, direction: str, pods: Iterable[Pod]) -> None:
         name = self._layout.isolated(direction)
-        known = self.sets[name]
-        self.sets[name] = known._replace(members=known.members | {pod.ip for pod in pods})
+        isolated = self.sets[name]
+        self.sets[name] = isolated._replace(members=isolated.members | {pod.ip for pod in pods})
 
     def _accept(
         self, direction: str, source: _Match, destination: _Match, ports: Sequence[Port]
     ) -> None:
-        chain, target = f"{self._layout.chain}-INGRESS", "ACCEPT"
-        if direction == "egress":
+        """Add one rule for each port, or a single one for all traffic."""
+        if direction == "ingress":
+            chain, target = f"{self._layout.chain}-INGRESS", "ACCEPT"
+        else:
             chain, target = f"{self._layout.chain}-EGRESS-CUSTOM", f"MARK --set-xmark {ACCEPTED}"
         text = f"{source.comment} -> {destination.comment} ({direction})"
         comment = f'-m comment --comment "{text[:MAX_COMMENT]}"'
-        addresses = [source.words.format("src", "-s"), destination.words.format("dst", "-d")]
-        for protocol, port in self._ports(destination, ports):
-            words = (protocol, *addresses, port, comment, f"-j {target}")
+        addresses = source.as_source(), destination.as_destination()
+        for protocol_words, port_words in self._port_matches(destination, ports):
+            words = (protocol_words, *addresses, port_words, comment, f"-j {target}")
             line = f"-A {chain} {' '.join(filter(None, words))}"
             if line not in self.lines:
                 self.lines.append(line)
 
-    def _ports(self, destination: _Match, ports: Sequence[Port]) -> Iterator[tuple[str, str]]:
+    def _port_matches(
+        self, destination: _Match, ports: Sequence[Port]
+    ) -> Iterator[tuple[str, str]]:
+        """Yield for each port the words that match its protocol, and those for its number."""
         if not ports:
             yield "", ""
-            return
         for protocol, port, last in ports:
             if isinstance(port, str):
-                members = frozenset(
-                    f"{pod.ip},{protocol}:{pod.ports[port][1]}"
-                    for pod in destination.pods
-                    if pod.ports.get(port, ("", 0))[0] == protocol
-                )
-                name = self._set(
-                    "hash:ip,port", members, f"{destination.comment} {protocol} {port}"
-                )
+                name = self._named_port_set(destination, protocol, port)
                 yield "", f"-m set --match-set {name} dst,dst"
             elif port is None:
                 yield f"-p {protocol}", ""
+            elif last:
+                yield f"-p {protocol}", f"-m {protocol} --dport {port}:{last}"
             else:
-                numbers = f"{port}:{last}" if last else port
-                yield f"-p {protocol}", f"-m {protocol} --dport {numbers}"
+                yield f"-p {protocol}", f"-m {protocol} --dport {port}"
 
-    def _peers(self, peers: Sequence[Block | Pods | None], namespace: str) -> Iterator[_Match]:
+    def _named_port_set(self, destination: _Match, protocol: str, port_name: str) -> str:
+        """Add a set of addresses with ports, because each pod has its own number for a name."""
+        members = []
+        for pod in destination.pods:
+            if port_name in pod.ports:
+                declared_protocol, number = pod.ports[port_name]
+                if declared_protocol == protocol:
+                    members.append(f"{pod.ip},{protocol}:{number}")
+        meaning = f"{destination.comment} {protocol} {port_name}"
+        return self._add_set("hash:ip,port", members, meaning)
+
+    def _peer_matches(
+        self, peers: Sequence[Block | Pods | None], namespace: str
+    ) -> Iterator[_Match]:
         for peer in peers:
             if peer is None:
-                yield _Match("", "anywhere", self._pods)
+                yield _Match(words="", comment="anywhere", pods=self._pods)
             elif not isinstance(peer, Block):
-                yield self._selected(peer, namespace)
+                yield self._selector_match(peer, namespace)
             elif peer.version == self._layout.version:
-                yield self._block(peer)
+                yield self._block_match(peer)
 
-    def _selected(self, peer: Pods, namespace: str) -> _Match:
-        names, where = {namespace}, namespace
-        if (spaces := peer.namespaces) is not None:
-            names = {name for name, each in self._namespaces.items() if spaces.parsed.matches(each)}
-            where = f"selector: {_text(spaces.written)}"
+    def _selector_match(self, peer: Pods, policy_namespace: str) -> _Match:
+        if peer.namespaces is None:
+            namespaces, where = {policy_namespace}, policy_namespace
+        else:
+            namespaces, where = set(), f"selector: {_selector_text(peer.namespaces.written)}"
+            for name, labels in self._namespaces.items():
+                if peer.namespaces.parsed.matches(labels):
+                    namespaces.add(name)
         matches = peer.labels.parsed.matches
-        pods = [pod for pod in self._pods if pod.namespace in names and matches(pod.labels)]
-        return self._pod_match(pods, where, peer.labels, "all")
+        pods = [pod for pod in self._pods if pod.namespace in namespaces and matches(pod.labels)]
+        return self._pod_match(pods, where, peer.labels, scope="all")
 
-    def _block(self, block: Block) -> _Match:
-        cidr, excepted = block
-        words, comment = f"{{1}} {cidr}", f"cidr: {cidr}"
-        if excepted:
-            comment += f" except [{','.join(excepted)}]"
-            name = self._set("hash:net", frozenset(excepted), comment)
-            words += f" -m set ! --match-set {name} {{0}}"
+    def _block_match(self, block: Block) -> _Match:
+        words, comment = f"{{option}} {block.cidr}", f"cidr: {block.cidr}"
+        if block.excepted:
+            comment += f" except [{','.join(block.excepted)}]"
+            name = self._add_set("hash:net", block.excepted, comment)
+            words += f" -m set ! --match-set {name} {{side}}"
         return _Match(words, comment)
 
-    def _pod_match(
-        self, pods: Sequence[Pod], namespaces: str, selector: Labels, which: str
-    ) -> _Match:
-        comment = f"pods: namespace: {namespaces}, selector: {_text(selector.written)}"
-        name = self._set("hash:ip", frozenset(pod.ip for pod in pods), f"{which} {comment}")
-        return _Match(f"-m set --match-set {name} {{0}}", comment, pods)
+    def _pod_match(self, pods: Sequence[Pod], where: str, selector: Labels, scope: str) -> _Match:
+        """Match pods by a set; ``scope`` separates the set of local pods from that of all."""
+        comment = f"pods: namespace: {where}, selector: {_selector_text(selector.written)}"
+        name = self._add_set("hash:ip", [pod.ip for pod in pods], f"{scope} {comment}")
+        return _Match(f"-m set --match-set {name} {{side}}", comment, pods)
 
-    def _set(self, kind: str, members: frozenset[str], meaning: str) -> str:
-        """A set whose name stays the same while its members change."""
-        # Names have 31 characters at most.
+    def _add_set(self, kind: str, members: Iterable[str], meaning: str) -> str:
+        """Add a set and return its name, which depends on its meaning and not on its members."""
         digest = hashlib.sha1(f"{kind} {meaning}".encode()).hexdigest()
-        name = f"{self._layout.set_prefix}{digest[:24]}"[:31]
-        self.sets[name] = IpSet(kind, members)
+        name = f"{self._layout.set_prefix}{digest[:_DIGEST_LENGTH]}"[:MAX_SET_NAME]
+        self.sets[name] = IpSet(kind, frozenset(members))
         return name
 
 
-def _text(selector: Mapping[str, Any]) -> str:
-    """A selector as text without quotes; it is complete, because it names the selector's set."""
-    labels = sorted((selector.get("matchLabels") or {}).items())
-    terms = [json.dumps(term, sort_keys=True) for term in selector.get("matchExpressions") or ()]
-    text = ",".join([*(f"{key}={value}" for key, value in labels), *terms])
-    return text.replace('"', "")
+def _selector_text(selector: Mapping[str, Any]) -> str:
+    """Return a selector as text without quotes; it is complete, because it names a set."""
+    terms = []
+    for key, value in sorted((selector.get("matchLabels") or {}).items()):
+        terms.append(f"{key}={value}")
+    for expression in selector.get("matchExpressions") or ():
+        terms.append(json.dumps(expression, sort_keys=True))
+    return ",".join(terms).replace('"', "")
 
 
 def compile_policies(
@@ -257,7 +300,7 @@ def compile_policies(
     ``pods`` have addresses of the layout's IP version.
     """
     compiler = _Compiler(layout, pods, namespaces)
-    for policy in sorted(map(Policy, policies), key=lambda each: (each.namespace, each.name)):
+    for policy in sorted(map(Policy, policies), key=lambda policy: (policy.namespace, policy.name)):
         compiler.add(policy)
     lines = "".join(f"{line}\n" for line in compiler.lines)
     return Rules(compiler.sets, f"{_fixed_chains(layout)}{lines}COMMIT\n")

@@ -23,8 +23,9 @@ class PolicyTable:
         self._applied: Rules | None = None
 
     def apply(self, rules: Rules) -> None:
-        """Have exactly these rules, before those of others; raises UsageError."""
+        """Write these rules, and put them before those of other programs; raises UsageError."""
         if rules != self._applied:
+            # If writing fails, the state of the kernel is unknown.
             self._applied = None
             self._program(rules)
             self._applied = rules
@@ -32,8 +33,13 @@ class PolicyTable:
 
     def chains(self) -> list[WantedChain]:
         """Return the chains of the last ``apply``, with their numbers of rules."""
-        lines = self._applied.text.splitlines() if self._applied else ()
-        sizes = Counter(line.split(" ", 2)[1] for line in lines if line.startswith("-A "))
+        if self._applied is None:
+            return []
+        sizes: Counter[str] = Counter()
+        for line in self._applied.text.splitlines():
+            if line.startswith("-A "):
+                chain = line.split(" ", 2)[1]
+                sizes[chain] += 1
         version = self.layout.version
         return [WantedChain("filter", name, size, version=version) for name, size in sizes.items()]
 
@@ -42,7 +48,7 @@ class PolicyTable:
         self._applied = None
 
     def _program(self, rules: Rules) -> None:
-        """Make sets before the rules that use them, and remove them after these."""
+        """Create the sets, then write the rules, and then remove the sets that no rule uses."""
         netfilter = self._netfilter
         for name, wanted in rules.sets.items():
             if netfilter.sets.find(name) is None:
@@ -51,17 +57,21 @@ class PolicyTable:
                 )
             netfilter.sets.replace(name, tuple(sorted(wanted.members)))
         netfilter.restore(rules.text)
-        for each in netfilter.sets:
-            if each.name.startswith(self.layout.set_prefix) and each.name not in rules.sets:
-                netfilter.sets.destroy(each.name)
+        for ip_set in netfilter.sets:
+            if ip_set.name.startswith(self.layout.set_prefix) and ip_set.name not in rules.sets:
+                netfilter.sets.destroy(ip_set.name)
 
     def _put_in_front(self) -> None:
-        """Have our rules at the beginning of FORWARD."""
-        netfilter = self._netfilter
-        listed = run_iptables(netfilter, ["-S", "FORWARD"]).stdout.splitlines()[1:]
-        ours = [f"-A FORWARD {rule}" for rule in self.layout.hooks]
-        if listed[: len(ours)] == ours:
+        """Move the layout's hooks to the beginning of FORWARD, unless they are there."""
+        # The first line is the chain's policy.
+        present = run_iptables(self._netfilter, ["-S", "FORWARD"]).stdout.splitlines()[1:]
+        hooks = [f"-A FORWARD {rule}" for rule in self.layout.hooks]
+        if present[: len(hooks)] == hooks:
             return
-        lines = [f"-D{line[2:]}" for line in listed if line in ours]
-        lines += [f"-I FORWARD {place} {rule}" for place, rule in enumerate(self.layout.hooks, 1)]
-        netfilter.restore("\n".join(["*filter", *lines, "COMMIT", ""]))
+        lines = ["*filter"]
+        for line in present:
+            if line in hooks:
+                lines.append("-D" + line.removeprefix("-A"))
+        for position, rule in enumerate(self.layout.hooks, 1):
+            lines.append(f"-I FORWARD {position} {rule}")
+        self._netfilter.restore("\n".join(lines) + "\nCOMMIT\n")

@@ -1,4 +1,18 @@
-"""Combines the rulings of all policies on one flow, and describes the result."""
+"""Combines the rulings of all policies on one flow, and describes the result.
+
+Policies are grouped into tiers, which are evaluated in order.  Within a tier, the first policy
+with a matching rule decides: it allows the flow, denies it, or passes it to the next tier.  If no
+rule of a tier matches, the tier drops the flow, unless its default action is to pass.  For example:
+
+    tier      policy         ruling
+    admin     audit          no rule matches
+    admin     delegate       pass               so the next tier is evaluated
+    default   deny-all       no rule matches
+    default   allow-web      allow              decides
+    baseline  fallback       deny               is not reached
+
+A cluster with only NetworkPolicies has one tier, whose rules can only allow.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +26,9 @@ from podwire.emulator.base.text.printable import printable
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.agents.networkpolicy.core.flows import Flow, Ruling
+    from podwire.agents.networkpolicy.core.flows import Flow, Ruling, Tier
 
+# The policies that a message names; further ones are counted.
 _MAX_LISTED: Final = 3
 
 
@@ -22,74 +37,125 @@ def decisive(rulings: Iterable[Ruling]) -> list[Ruling]:
 
     The first action among them decides.  If none has an action, the tier drops the packet.
     """
-    ordered = sorted(rulings, key=lambda each: (each.tier, each.rank, each.sort_name or each.name))
+    ordered = sorted(rulings, key=_evaluation_order)
     passes: list[Ruling] = []
-    for tier, members in groupby(ordered, lambda each: each.tier):
-        group = [*members]
-        first = next((each for each in group if each.action), None)
-        if first and first.action == "pass":
-            passes.append(first)
-        elif first or not tier.passes:
-            later = ordered[ordered.index(first or group[-1]) + 1 :]
-            context = _overridden(first, later)
-            context += "".join(f"; {_passed(each)}" for each in passes)
-            return [each._replace(context=context) for each in group]
+    for tier, members in groupby(ordered, lambda ruling: ruling.tier):
+        in_tier = list(members)
+        acting = _first_with_action(in_tier)
+        if acting and acting.action == "pass":
+            passes.append(acting)
+        elif acting or not tier.passes:
+            last_evaluated = acting or in_tier[-1]
+            not_evaluated = ordered[ordered.index(last_evaluated) + 1 :]
+            context = _context(acting, not_evaluated, passes)
+            return [ruling._replace(context=context) for ruling in in_tier]
+    if not passes:
+        return []
     # A packet that the last tier passes is allowed.
-    return [each._replace(action="allow", passed=True) for each in passes[-1:]]
+    return [passes[-1]._replace(action="allow", passed=True)]
 
 
-def _overridden(first: Ruling | None, later: Sequence[Ruling]) -> str:
-    """Name the policies after the deciding one that would have decided otherwise."""
-    if first is None or first.action == "deny":
-        allowing = [each for each in later if each.action == "allow"]
-        # A NetworkPolicy is the likeliest to have been written for this traffic.
-        other = min(allowing, key=lambda each: each.kind != "NetworkPolicy", default=None)
-        return f", before {other}, which allows it, is evaluated" if other else ""
-    own = [each for each in later if each.kind == "NetworkPolicy"]
-    if not own or first.kind == "NetworkPolicy" or any(each.action for each in own):
+def _evaluation_order(ruling: Ruling) -> tuple[Tier, float, str]:
+    return ruling.tier, ruling.rank, ruling.sort_name or ruling.name
+
+
+def _first_with_action(rulings: Iterable[Ruling]) -> Ruling | None:
+    for ruling in rulings:
+        if ruling.action:
+            return ruling
+    return None
+
+
+def _context(
+    acting: Ruling | None, not_evaluated: Sequence[Ruling], passes: Sequence[Ruling]
+) -> str:
+    """Return clauses about the policies that would have decided otherwise, and earlier passes."""
+    if acting is None or acting.action == "deny":
+        context = _preempted_allow(not_evaluated)
+    else:
+        context = _overridden_isolation(acting, not_evaluated)
+    for ruling in passes:
+        context += f"; {ruling} ({ruling.order}) passed it to the next tier in {_rule_text(ruling)}"
+    return context
+
+
+def _preempted_allow(not_evaluated: Sequence[Ruling]) -> str:
+    """Name a policy that would have allowed a dropped flow, if it had been reached."""
+    allowing = [ruling for ruling in not_evaluated if ruling.action == "allow"]
+    if not allowing:
         return ""
-    return f", which overrides {listed(map(str, own), _MAX_LISTED)}, where no rule allows it"
+    # A NetworkPolicy is the likeliest to have been written for this traffic.
+    preferred = _network_policies(allowing) or allowing
+    return f", before {preferred[0]}, which allows it, is evaluated"
 
 
-def _rule(ruling: Ruling) -> str:
-    return f"rule {ruling.rule}" + (
-        f' ("{printable(ruling.rule_name)}")' if ruling.rule_name else ""
-    )
+def _overridden_isolation(allowing: Ruling, not_evaluated: Sequence[Ruling]) -> str:
+    """Name the NetworkPolicies that would have dropped a flow which another kind allows."""
+    isolating = _network_policies(not_evaluated)
+    if not isolating or allowing.kind == "NetworkPolicy" or _first_with_action(isolating):
+        return ""
+    return f", which overrides {listed(isolating, _MAX_LISTED)}, where no rule allows it"
 
 
-def _passed(ruling: Ruling) -> str:
-    return f"{ruling} ({ruling.order}) passed it to the next tier in {_rule(ruling)}"
+def _network_policies(rulings: Sequence[Ruling]) -> list[Ruling]:
+    return [ruling for ruling in rulings if ruling.kind == "NetworkPolicy"]
+
+
+def _rule_text(ruling: Ruling) -> str:
+    if ruling.rule_name:
+        return f'rule {ruling.rule} ("{printable(ruling.rule_name)}")'
+    return f"rule {ruling.rule}"
 
 
 def decision(ruling: Ruling, flow: Flow, traffic: str) -> str:
     """Describe how the matching rule of a decisive ruling treats ``traffic``."""
-    verb = "denies" if ruling.action == "deny" else "passes" if ruling.passed else "allows"
-    policy = f"{ruling} ({ruling.order})" if ruling.order else str(ruling)
-    return f"{policy} {verb} {traffic} in {flow.direction} {_rule(ruling)}{ruling.context}"
+    if ruling.action == "deny":
+        verb = "denies"
+    elif ruling.passed:
+        verb = "passes"
+    else:
+        verb = "allows"
+    policy = str(ruling)
+    if ruling.order:
+        policy += f" ({ruling.order})"
+    return f"{policy} {verb} {traffic} in {flow.direction} {_rule_text(ruling)}{ruling.context}"
 
 
 def shortfall(flow: Flow, rulings: Sequence[Ruling]) -> tuple[Ruling, str]:
-    """Return the decisive ruling that comes closest to allowing a flow, and what it does."""
-    closest = min(rulings, key=lambda each: (not each.misses, distance(each.misses)))
-    does = f"isolates {flow.own.name} and allows no {flow.direction}"
-    if misses := closest.misses:
-        word = "to" if flow.direction == "ingress" else "from"
-        wanted = " ".join(dict.fromkeys(each.wanted for each in misses))
-        does = f"allows {flow.direction} {word} {flow.own.name} only {wanted}; "
-        does += " and ".join(each.found for each in misses)
-        if others := [each.name for each in rulings if each is not closest]:
-            does += f" (no rule of {listed(others, _MAX_LISTED)} matches either)"
+    """Return the decisive ruling that comes closest to allowing a flow, and what its policy does.
+
+    The text continues a sentence that starts with the name of the policy.
+    """
+    with_rules = [ruling for ruling in rulings if ruling.misses]
+    if with_rules:
+        closest = min(with_rules, key=lambda ruling: distance(ruling.misses))
+        text = _allows_only(flow, closest)
+        other_names = [ruling.name for ruling in rulings if ruling is not closest]
+        if other_names:
+            text += f" (no rule of {listed(other_names, _MAX_LISTED)} matches either)"
+    else:
+        closest = rulings[0]
+        text = f"isolates {flow.own.name} and allows no {flow.direction}"
     if closest.tier != DEFAULT_TIER:
-        does += f"; the default action of its tier ({closest.order}) denies it"
-    return closest, does + closest.context
+        text += f"; the default action of its tier ({closest.order}) denies it"
+    return closest, text + closest.context
+
+
+def _allows_only(flow: Flow, ruling: Ruling) -> str:
+    """Contrast what the closest rule of a policy wants with what the flow has."""
+    preposition = "to" if flow.direction == "ingress" else "from"
+    # The namespace and the labels of one peer are two conditions with the same ``wanted``.
+    wanted = " ".join(dict.fromkeys(condition.wanted for condition in ruling.misses))
+    found = " and ".join(condition.found for condition in ruling.misses)
+    return f"allows {flow.direction} {preposition} {flow.own.name} only {wanted}; {found}"
 
 
 def admission(flow: Flow, rulings: Sequence[Ruling]) -> str:
     """Describe why decisive rulings allow a flow, unless the default tier alone explains it."""
-    first = next((each for each in rulings if each.action), None)
-    if not first or first.action != "allow":
+    acting = _first_with_action(rulings)
+    if not acting or acting.action != "allow":
         return ""
-    if first.tier == DEFAULT_TIER and not (first.context or first.passed):
+    if acting.tier == DEFAULT_TIER and not acting.context and not acting.passed:
         return ""
     traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
-    return f"{decision(first, flow, traffic)}."
+    return f"{decision(acting, flow, traffic)}."
