@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
 Direction = Literal["ingress", "egress"]
 
@@ -22,21 +22,43 @@ class End(NamedTuple):
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """The labels of the pod."""
-        return (self.pod["metadata"].get("labels") or {}) if self.pod else {}
+        """The labels of the pod; any other address has none."""
+        if not self.pod:
+            return {}
+        return self.pod["metadata"].get("labels") or {}
 
     @property
     def namespace(self) -> str:
-        """The namespace of the pod."""
-        return str(self.pod["metadata"]["namespace"]) if self.pod else ""
+        """The namespace of the pod, or "" for any other address."""
+        if not self.pod:
+            return ""
+        return str(self.pod["metadata"]["namespace"])
 
     def is_in(self, cidr: str) -> bool:
-        """Whether a prefix contains the address."""
+        """Return whether a prefix contains the address."""
         return ip_address(self.ip) in ip_network(cidr, strict=False)
+
+    def first_containing(self, cidrs: Iterable[str]) -> str:
+        """Return the first of some prefixes that contains the address, or ""."""
+        for cidr in cidrs:
+            if self.is_in(cidr):
+                return cidr
+        return ""
+
+    def has_port(self, protocol: str, port: int | str, last: int | None = None) -> bool:
+        """Return whether this end uses a port, which is a name, a number or the start of a range.
+
+        The range includes ``last``.  A name is looked up among the pod's ports of ``protocol``.
+        """
+        if isinstance(port, str):
+            return self.port_named(port, protocol) == self.port
+        return port <= self.port <= (last or port)
 
     def port_named(self, name: str, protocol: str) -> int | None:
         """Return the number of the pod's port with this name and protocol, or None."""
-        spec = self.pod["spec"] if self.pod else {}
+        if not self.pod:
+            return None
+        spec = self.pod["spec"]
         for container in (*spec.get("containers", ()), *spec.get("initContainers", ())):
             for port in container.get("ports") or ():
                 if port.get("name") == name and port.get("protocol", "TCP").lower() == protocol:
@@ -59,32 +81,33 @@ class Flow(NamedTuple):
 
     @property
     def peer(self) -> End:
-        """The other end."""
+        """The end that the rules of those policies describe."""
         return self.source if self.direction == "ingress" else self.destination
 
     @property
     def preposition(self) -> str:
-        """``from`` or ``to``, which a rule calls its peers."""
+        """The field of a rule that lists its peers: ``from`` or ``to``."""
         return "from" if self.direction == "ingress" else "to"
 
     @property
     def port_text(self) -> str:
-        """Such as ``TCP port 80``."""
-        port = self.destination.port
-        return f"{self.protocol.upper()} port {port}" if port else self.protocol.upper()
+        """The protocol and the destination port, such as ``TCP port 80`` or ``ICMP``."""
+        if not self.destination.port:
+            return self.protocol.upper()
+        return f"{self.protocol.upper()} port {self.destination.port}"
 
 
 class UnmetCondition(NamedTuple):
     """A condition of a rule that a flow does not meet.
 
-    ``wanted`` continues "the policy allows only".  The rule with the smallest sum of ``distance``
-    is probably the one that was meant to allow the flow.
+    ``wanted`` continues "the policy allows only", and ``found`` is what the flow has instead.  The
+    rule with the smallest sum of ``distance`` is probably the one that was meant to allow the
+    flow; ``rulings.py`` explains the scale.
     """
 
     distance: float
     wanted: str
     found: str
-    remedy: str = ""
 
 
 class Tier(NamedTuple):
@@ -115,39 +138,39 @@ Problem = PolicyProblem
 
 
 class Ruling(NamedTuple):
-    """What one policy that selects a flow's pod decides.
-
-    ``action`` is that of the first matching rule, whose number is ``rule``.  If no rule matches,
-    it is "", and ``misses`` are those of the closest allowing rule.  Policies are evaluated by
-    ``tier`` and ``rank``, where NetworkPolicies have 0; ``order`` is the policy's own term for
-    that.  ``verdicts.decisive`` sets ``context``, clauses about the other policies, and ``passed``
-    if the policy allows the flow only because no later tier decides.
-    """
+    """What one policy that selects a flow's pod decides."""
 
     kind: str
     name: str
     namespace: str
     show_command: str
+    # The action and the number of the first matching rule; "" and 0 if no rule matches.
     action: Literal["allow", "deny", "pass", ""] = ""
     rule: int = 0
+    # If no rule matches, the unmet conditions of the allowing rule that comes closest.
     misses: tuple[UnmetCondition, ...] = ()
+    # Policies are evaluated by ``tier`` and then by ``rank``, which is 0 for NetworkPolicies.
     rank: float = 0
+    # The same in the policy's own terms, such as "tier admin, priority 10".
     order: str = ""
     tier: Tier = DEFAULT_TIER
     # Orders the policies of equal rank, if their names do not.
     sort_name: str = ""
     rule_name: str = ""
+    # ``verdicts.decisive`` sets these two: clauses about the other policies, and whether the
+    # policy allows the flow only because it passes it and no later tier decides.
     context: str = ""
     passed: bool = False
 
     def __str__(self) -> str:
-        prefix = "" if self.namespace in ("", "default") else f"{self.namespace}/"
-        return f"{self.kind} {prefix}{self.name}"
+        if self.namespace in ("", "default"):
+            return f"{self.kind} {self.name}"
+        return f"{self.kind} {self.namespace}/{self.name}"
 
 
-def distance(misses: tuple[UnmetCondition, ...]) -> float:
-    """Return how far a rule is from matching."""
-    return sum(each.distance for each in misses)
+def distance(conditions: tuple[UnmetCondition, ...]) -> float:
+    """Return how far a rule with these unmet conditions is from matching."""
+    return sum(condition.distance for condition in conditions)
 
 
 def labels_text(labels: Mapping[str, str]) -> str:
