@@ -168,8 +168,8 @@ class PolicyKeeper:
         for namespace in self._informers.informer(NAMESPACES).lister.list():
             namespaces[namespace["metadata"]["name"]] = labels_of(namespace)
         objects = {key: obj for key, (_, obj) in self._own.items()}
-        for obj in self._informers.informer(PODS).lister.list():
-            objects[key_of(obj)] = obj
+        for listed in self._informers.informer(PODS).lister.list():
+            objects[key_of(listed)] = listed
         pods = []
         for obj in objects.values():
             if (pod := self._pod(obj, layout.version)) is not None:

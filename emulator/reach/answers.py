@@ -1,209 +1,213 @@
-"""Answers single flows with ``podwire trace``, which sends real packets."""
+"""Answers single flows with ``podwire trace``, which sends real packets.
+
+The user's names for a flow's two ends can each stand for several pods or addresses.  This module
+finds them, traces each combination, and joins the verdicts that ``trace_verdicts.py`` gives them.
+"""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.http_urls import split_url
-from podwire.emulator.diagnosis.core.attempt import UNANSWERED
-from podwire.emulator.diagnosis.core.dns.names import alias_of_address
 from podwire.emulator.diagnosis.core.objects import (
-    endpoints_of,
     external_addresses,
     ports_of,
     protocol_of,
 )
 from podwire.emulator.diagnosis.tracer import trace
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
-from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, parse_ip
-from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.net.addr import address_or_none, format_ip, ip_version
 from podwire.emulator.reach.core.report import FlowResult
 from podwire.emulator.reach.outside import MACHINE
+from podwire.emulator.reach.trace_verdicts import TraceVerdict, unresolved, verdict_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.attempt import Exchange
-    from podwire.emulator.diagnosis.trace_result import Traced
+    from collections.abc import Sequence
+
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
-    from podwire.emulator.reach.core.ends import End
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.core.flows import Question
-    from podwire.emulator.reach.core.report import Verdict
     from podwire.emulator.reach.lab import Lab
 
 # The groups of pods of one workload that are traced; a DaemonSet can have one on each node.
 MAX_CLIENTS: Final = 16
-_UNENFORCED: Final = "a policy that Podwire does not enforce may select"
+# A target such as ``db.example.com:5432``.
+_DOTTED_HOST: Final = re.compile(r"([a-z][\w-]*(?:\.[\w-]+)+\.?):\d+")
+
+
+class _Client(NamedTuple):
+    """A source as ``trace`` takes it; only an outside host has an ``outside_address``."""
+
+    namespace: str
+    name: str
+    outside_address: str = ""
 
 
 async def answer(lab: Lab, question: Question) -> FlowResult:
     """Trace a flow from each kind of its client's pods; raises UsageError for an unknown name."""
     try:
-        verdict, cause, is_undefined = await _verdict(lab, question)
+        result = await _verdict(lab, question)
     except UsageError as error:
+        host = _DOTTED_HOST.fullmatch(question.target)
+        if not (host and str(error).startswith("TO:")):
+            raise UsageError(_in_terms_of(question, str(error))) from None
         # The name may exist outside the cluster, or be a replica that was not started.
-        host = re.fullmatch(r"([a-z][\w-]*(?:\.[\w-]+)+\.?):\d+", question.target)
-        if host and str(error).startswith("TO:"):
-            return FlowResult(*question[:5], "unknown", _unresolved(host[1]))
-        text = str(error).replace("FROM:", "from:", 1).replace("TO:", "to:", 1)
-        raise UsageError(f"{question.origin}: {text}" if question.origin else text) from None
-    return FlowResult(*question[:5], verdict, cause, is_undefined)
+        result = unresolved(host[1])
+    return FlowResult(
+        namespace=question.namespace,
+        source=question.source,
+        target=question.target,
+        protocol=question.protocol,
+        expected=question.expected,
+        verdict=result.verdict,
+        cause=result.cause,
+        depends_on_plugin=result.depends_on_plugin,
+    )
 
 
-def _unresolved(name: str) -> str:
-    return f"{name} is no Service or pod that runs here; for an outside host, write its address"
+def _in_terms_of(question: Question, error: str) -> str:
+    """Reword an error about the arguments of ``trace`` as one about the fields of a flow."""
+    error = error.replace("FROM:", "from:", 1).replace("TO:", "to:", 1)
+    return f"{question.origin}: {error}" if question.origin else error
 
 
-async def _verdict(lab: Lab, question: Question) -> tuple[Verdict, str, bool]:
-    source, targets = _in_full(question.source, question.namespace), _targets(lab, question)
-    ends = [each for each in lab.ends if each.name == source]
+async def _verdict(lab: Lab, question: Question) -> TraceVerdict:
+    source = _with_namespace(question.source, question.namespace)
+    targets = _targets(lab, question)
+    ends = [end for end in lab.ends if end.name == source]
     if source in lab.workloads and not ends:
-        return "blocked" if lab.outage.nodes else "unknown", lab.why_absent(source), False
-    clients = [_client_of(each) for each in ends[:MAX_CLIENTS]] or [_other_client(lab, question)]
+        return TraceVerdict("blocked" if lab.outage.nodes else "unknown", lab.why_absent(source))
+    clients = [_pod_client(end.pod) for end in ends[:MAX_CLIENTS]] or [_other_client(lab, question)]
+
     results = []
-    for namespace, client, address in clients:
-        if address:
-            targets = _from_outside(lab, question) or targets
-        status = _with_outside_address(lab.status, address) if address else lab.status
+    for client in clients:
+        status = lab.status
+        if client.outside_address:
+            targets = _exposed_at(lab, question) or targets
+            status = _with_outside_address(status, client.outside_address)
         for target in targets:
             traced = await trace(
-                *(lab.api, status, lab.cluster.injector(lab.api), client, target),
-                namespace=namespace,
+                lab.api,
+                status,
+                lab.cluster.injector(lab.api),
+                client.name,
+                target,
+                namespace=client.namespace,
                 udp=question.protocol == "udp",
                 transport=lab.cluster.control,
             )
-            results.append(_result(lab, traced))
+            results.append(verdict_of(lab, traced))
+    # A flow of SCTP was traced with TCP, only to validate its names.
     if question.protocol == "sctp":
-        return "unknown", "SCTP is not emulated", False
-    verdicts = {verdict for verdict, _, _ in results}
-    worst = max(results, key=lambda each: (each[0] == "unknown", each[0] != "open"))
-    is_mixed = len(verdicts) > 1 and "unknown" not in verdicts
-    return "partial" if is_mixed else worst[0], worst[1], any(each[2] for each in results)
+        return TraceVerdict("unknown", "SCTP is not emulated")
+    return _combined(results)
 
 
-def _in_full(name: str, namespace: str) -> str:
-    return name if name.count("/") == 2 else f"{namespace}/{name}"
+def _combined(results: Sequence[TraceVerdict]) -> TraceVerdict:
+    """Return the verdict of several traces together, with the cause of the worst one."""
+    worst = max(results, key=lambda result: (result.verdict == "unknown", result.verdict != "open"))
+    verdict = worst.verdict
+    if verdict != "unknown" and any(result.verdict != verdict for result in results):
+        verdict = "partial"
+    return TraceVerdict(verdict, worst.cause, any(result.depends_on_plugin for result in results))
 
 
-def _client_of(end: End) -> tuple[str, str, str]:
-    assert end.pod is not None
-    return namespace_of(end.pod), f"pod/{name_of(end.pod)}", ""
+def _has_namespace(name: str) -> bool:
+    """Return whether a name has the form NAMESPACE/KIND/NAME."""
+    return name.count("/") == 2
 
 
-def _other_client(lab: Lab, question: Question) -> tuple[str, str, str]:
-    """Return the namespace and the name for trace, and the address if it is an outside one."""
-    namespace, _, name = _in_full(question.source, question.namespace).partition("/")
-    if (address := address_or_none(name)) is None:
-        return namespace, name, ""
+def _with_namespace(name: str, default: str) -> str:
+    return name if _has_namespace(name) else f"{default}/{name}"
+
+
+# Clients
+
+
+def _pod_client(pod: Object | None) -> _Client:
+    assert pod is not None
+    return _Client(namespace_of(pod), f"pod/{name_of(pod)}")
+
+
+def _other_client(lab: Lab, question: Question) -> _Client:
+    """Return the client for a source that is no workload: an address, or a name for ``trace``."""
+    namespace, _, name = _with_namespace(question.source, question.namespace).partition("/")
+    address = address_or_none(name)
+    if address is None:
+        return _Client(namespace, name)
     if ip_version(address) == 4 and lab.add_outside(address):
-        return namespace, MACHINE, name
-    if node := next((node for node, own in lab.nodes.items() if own == name), None):
-        return namespace, node, ""
+        return _Client(namespace, MACHINE, outside_address=name)
+    for node, node_address in lab.nodes.items():
+        if node_address == name:
+            return _Client(namespace, node)
     if pod := lab.evidence.pods_by_address.get(name):
-        return namespace_of(pod), f"pod/{name_of(pod)}", ""
+        return _pod_client(pod)
     raise UsageError(f"from: {name} is not the IPv4 address of a pod, a node or an outside host")
 
 
-def _targets(lab: Lab, question: Question) -> list[str]:
-    """Return the target for trace; the names of a report become Services' names or addresses."""
-    host, colon, port = split_url(question.target)[1].partition(":")
-    address = address_or_none(host)
-    if address is not None and ip_version(address) == 4 and not lab.own_ranges.has(address):
-        lab.add_outside(address)
-    name, colon, port = question.target.partition(":")
-    if not colon:
-        raise UsageError(f"to: {name!r} needs a port, as in {name}:80")
-    namespace, _, rest = _in_full(name, question.namespace).partition("/")
-    if name.count("/") == 2 and rest.startswith("service/"):
-        return [f"{rest.removeprefix('service/')}.{namespace}:{port}"]
-    if name.count("/") == 2 or rest.startswith("cronjob/"):
-        ends = (each for each in lab.ends if each.name == f"{namespace}/{rest}")
-        if found := [f"{format_ip(e.locations[0].address)}:{port}" for e in ends][:MAX_CLIENTS]:
-            return found
-    return [question.target]
-
-
-def _from_outside(lab: Lab, question: Question) -> list[str]:
-    """Return where a Service that is the target is exposed: its own addresses, or the nodes."""
-    host, _, number = question.target.partition(":")
-    *scope, name = host.replace("service/", "").split("/")
-    name, *rest = name.split(".")
-    service = lab.evidence.get("Service", name, (*scope, *rest, question.namespace)[0])
-    for port in ports_of(service or {}):
-        numbers = str(port["port"]), str(port.get("nodePort"))
-        if service and number in numbers and protocol_of(port) == question.protocol:
-            if number == numbers[0] and (addresses := external_addresses(service)):
-                return [f"{each}:{number}" for each in addresses]
-            nodes = [*lab.nodes.values()][:MAX_CLIENTS] if port.get("nodePort") else []
-            return [f"{each}:{port['nodePort']}" for each in nodes]
-    return []
-
-
 def _with_outside_address(status: ClusterStatus, address: str) -> ClusterStatus:
-    clients = [{**each, "ip": address} for each in status["clients"]]
+    """Return a status that makes ``trace`` send from one of the client machine's addresses."""
+    clients = [{**client, "ip": address} for client in status["clients"]]
     return cast("ClusterStatus", {**status, "clients": clients})
 
 
-def _result(lab: Lab, traced: Traced) -> tuple[Verdict, str, bool]:
-    attempt, connects = traced.attempt, traced.attempt.made_for("connect")
-    service = lab.evidence.get("Service", attempt.destination.name, attempt.destination.namespace)
-    addresses = {each.receiver[0] for each in connects}
-    if service and attempt.destination.kind == "Service":
-        addresses |= {each.ip for each in endpoints_of(service, None, lab.evidence)}
-    has_host_pods = attempt.destination.kind not in ("", "Node") and not _is_api(lab, traced)
-    targets = _ends_at(lab, addresses, with_hosts=has_host_pods)
-    sources = _ends_at(lab, {attempt.client.ip}, with_hosts=bool(attempt.client.pod))
-    is_by_dns = attempt.lookup is not None and attempt.lookup.source == "dns"
-    if unknown := next((each for each in (*sources, *targets) if each.is_unknown), None):
-        return "unknown", f"{_UNENFORCED} {unknown.name or 'cluster DNS'}", False
-    if is_by_dns and lab.is_dns_unknown:
-        return "unknown", f"{_UNENFORCED} cluster DNS", False
-    if lab.why_api_is_down and _is_api(lab, traced):
-        return "blocked", lab.why_api_is_down, False
-    alias = dig(service, "spec", "externalName")
-    is_missing = attempt.lookup is not None and attempt.lookup.error not in ("", *UNANSWERED)
-    if is_missing and service and (found := alias_of_address(service, lab.evidence)):
-        return "blocked", found.cause, False
-    if is_missing and (alias or not attempt.destination.kind):
-        return "unknown", _unresolved(alias or attempt.destination.host), False
-    passed = [_has_passed(lab, traced, each) for each in connects]
-    is_resolved = not (attempt.lookup and attempt.lookup.error)
-    is_undefined = lab.has_policies and _is_undefined(lab, traced, sources, targets)
-    if is_resolved and passed and all(passed):
-        return "open", "", is_undefined
-    cause = lab.reworded(traced.cause or traced.outcome, attempt.client.ip)
-    return "partial" if is_resolved and any(passed) else "blocked", cause, is_undefined
+# Targets
 
 
-def _is_api(lab: Lab, traced: Traced) -> bool:
-    server = lab.blueprint.cluster["controlPlane"]
-    connects = traced.attempt.made_for("connect")
-    return any(each.receiver == (server["ip"], server["port"]) for each in connects)
+def _targets(lab: Lab, question: Question) -> list[str]:
+    """Return the targets for ``trace``; a report's names become Services' names or addresses."""
+    _create_outside_host(lab, question.target)
+    name, colon, port = question.target.partition(":")
+    if not colon:
+        raise UsageError(f"to: {name!r} needs a port, as in {name}:80")
+    full_name = _with_namespace(name, question.namespace)
+    namespace, _, kind_and_name = full_name.partition("/")
+    if _has_namespace(name) and kind_and_name.startswith("service/"):
+        return [f"{kind_and_name.removeprefix('service/')}.{namespace}:{port}"]
+    # ``trace`` knows neither a workload with a namespace, nor the stand-in of a CronJob.
+    if _has_namespace(name) or kind_and_name.startswith("cronjob/"):
+        ends = [end for end in lab.ends if end.name == full_name][:MAX_CLIENTS]
+        if ends:
+            return [f"{format_ip(end.locations[0].address)}:{port}" for end in ends]
+    return [question.target]
 
 
-def _ends_at(lab: Lab, addresses: set[str], *, with_hosts: bool) -> list[End]:
-    own = (end for each in sorted(addresses) if each for end in lab.by_address[parse_ip(each)])
-    return [each for each in own if with_hosts or not each.is_host]
+def _create_outside_host(lab: Lab, target: str) -> None:
+    """Give the address of a target to the outside, if it is an address outside the cluster."""
+    authority = split_url(target)[1]
+    address = address_or_none(authority.partition(":")[0])
+    if address is not None and ip_version(address) == 4 and not lab.own_ranges.has(address):
+        lab.add_outside(address)
 
 
-def _has_passed(lab: Lab, traced: Traced, exchange: Exchange) -> bool:
-    """Return whether a probe arrived; a real program may listen on undeclared ports."""
-    is_refused = any(each["reason"] == DropReason.NO_SOCKET for each in exchange.steps)
-    is_of_node = exchange.receiver[0] in lab.nodes.values()
-    is_named = traced.attempt.destination.kind not in ("", "Node")
-    return not exchange.failed or (is_refused and (is_named or not is_of_node))
+def _exposed_at(lab: Lab, question: Question) -> list[str]:
+    """Return where a Service that is the target is exposed: its own addresses, or the nodes."""
+    host, _, wanted_port = question.target.partition(":")
+    service = _service_named(lab, host, question.namespace)
+    if not service:
+        return []
+    for port in ports_of(service):
+        is_service_port = wanted_port == str(port["port"])
+        is_node_port = wanted_port == str(port.get("nodePort"))
+        if protocol_of(port) != question.protocol or not (is_service_port or is_node_port):
+            continue
+        if is_service_port and (addresses := external_addresses(service)):
+            return [f"{address}:{wanted_port}" for address in addresses]
+        if not port.get("nodePort"):
+            return []
+        nodes = list(lab.nodes.values())[:MAX_CLIENTS]
+        return [f"{address}:{port['nodePort']}" for address in nodes]
+    return []
 
 
-def _is_undefined(lab: Lab, traced: Traced, sources: list[End], targets: list[End]) -> bool:
-    """Return whether the host network, or an ipBlock that meets a cluster's address, takes part."""
-    client, connects = traced.attempt.client, traced.attempt.made_for("connect")
-    if client.ip in lab.nodes.values() or any(each.is_host for each in targets):
-        return True
-    is_translated = any(each.receiver[0] != each.address for each in connects)
-    if not client.pod:
-        return is_translated and any(end.ingress.conditions for end in targets)
-    goals = {parse_ip(ip) for each in connects for ip in (each.address, each.receiver[0])}
-    goals = {each for each in goals if is_translated or lab.used.has(each)}
-    tests = [(c, goal) for end in sources for c in end.egress.conditions for goal in goals]
-    tests += [(c, parse_ip(client.ip)) for end in targets for c in end.ingress.conditions]
-    return any(condition.is_block and condition.peers.has(ip) for condition, ip in tests)
+def _service_named(lab: Lab, host: str, namespace: str) -> Object | None:
+    """Return the Service for ``api``, ``api.shop``, ``service/api`` or ``shop/service/api``."""
+    *before_slash, dotted = host.replace("service/", "").split("/")
+    name, *after_dot = dotted.split(".")
+    if before_slash:
+        namespace = before_slash[0]
+    elif after_dot:
+        namespace = after_dot[0]
+    return lab.evidence.get("Service", name, namespace)

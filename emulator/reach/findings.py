@@ -1,8 +1,12 @@
-"""Finds the faults that need no expectations."""
+"""Finds the faults that are visible without the user's expectations.
+
+The objects themselves imply some connections: pods need DNS, the API server calls webhooks, a
+Service should have a client, and a pod whose account has a role needs the API server.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.policies.ineffective import check_addon_policies
@@ -19,21 +23,26 @@ from podwire.emulator.reach.lookups import uses_cluster_dns
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
+    from podwire.emulator.reach.core.needs import Callback
     from podwire.emulator.reach.core.services import Frontend
     from podwire.emulator.reach.survey import Survey
 
 
 async def findings_of(survey: Survey) -> list[ReachFinding]:
     """Return the findings of a survey that has run, sorted."""
-    found = [*_without_pods(survey), *_without_dns(survey), *_ambiguous_policies(survey)]
-    called: set[tuple[str, int]] = set()
+    findings = [*_without_pods(survey), *_without_dns(survey), *_ambiguous_policies(survey)]
+    called = _callbacks(survey)
     for source in (_webhooks(survey, called), _services(survey, called), _api_clients(survey)):
-        found += [each async for each in source]
-    return sorted({(each.subject, each.summary): each for each in found}.values())
+        async for finding in source:
+            findings.append(finding)
+    # The ends of one workload can have the same finding.
+    distinct = {(finding.subject, finding.summary): finding for finding in findings}
+    return sorted(distinct.values())
 
 
 def _without_pods(survey: Survey) -> Iterator[ReachFinding]:
-    for name in survey.lab.workloads - {*survey.groups}:
+    """Yield the workloads of which no pod runs, or only some."""
+    for name in survey.lab.workloads - survey.groups.keys():
         summary = f"{name} has no running pod, so its connections were not probed"
         cause = survey.lab.why_absent(name).removeprefix(f"{name} has no running pod: ")
         yield ReachFinding(name, "no-pod", summary, cause)
@@ -43,59 +52,77 @@ def _without_pods(survey: Survey) -> Iterator[ReachFinding]:
 
 
 def _ambiguous_policies(survey: Survey) -> Iterator[ReachFinding]:
-    for each in check_addon_policies(survey.lab.evidence):
-        if not each.is_note and each.kind != FindingKind.POLICY_UNENFORCED:
-            summary = f"the order of policy {each.subject.name} is not defined"
-            cause = survey.lab.reworded(each.cause)
-            yield ReachFinding(each.subject.name, "policy", summary, cause)
+    """Yield the policies whose place in the order of evaluation is not defined."""
+    for finding in check_addon_policies(survey.lab.evidence):
+        if not finding.is_note and finding.kind != FindingKind.POLICY_UNENFORCED:
+            name = finding.subject.name
+            summary = f"the order of policy {name} is not defined"
+            yield ReachFinding(name, "policy", summary, survey.lab.reworded(finding.cause))
 
 
 def _without_dns(survey: Survey) -> Iterator[ReachFinding]:
+    """Yield the workloads that use cluster DNS and cannot reach it."""
     for end, cause in survey.without_dns.items():
         if uses_cluster_dns(end) and not end.is_unknown and not survey.lab.is_dns_unknown:
             yield ReachFinding(end.name, "dns", f"{end.name} cannot resolve names", cause)
 
 
-async def _webhooks(survey: Survey, called: set[tuple[str, int]]) -> AsyncIterator[ReachFinding]:
-    """Call each webhook from the API server's node, and add its Service's port to ``called``."""
-    lab = survey.lab
-    places = [
-        EndLocation(k, parse_ip(v)) for k, v in lab.nodes.items() if k == lab.blueprint.api_node
-    ]
-    for each in callbacks(each.object for each in lab.inputs.documents) if places else ():
-        name, number = service_name(each.namespace, each.service), port_number("tcp", each.port)
-        frontend = next((e for e in survey.frontends.get(name, ()) if e.number == number), None)
-        called.add((name, number))
-        if frontend is None:
-            has_service = name in survey.frontends
-            cause = f"{name} has no port {each.port}" if has_service else f"{name} does not exist"
+# Webhooks and extension APIs
+
+
+def _callbacks(survey: Survey) -> list[Callback]:
+    """Return the Service ports that the API server calls; none if its node is down."""
+    if survey.lab.blueprint.api_node not in survey.lab.nodes:
+        return []
+    return list(callbacks(document.object for document in survey.lab.inputs.documents))
+
+
+def _service_port(callback: Callback) -> tuple[str, int]:
+    return service_name(callback.namespace, callback.service), port_number("tcp", callback.port)
+
+
+async def _webhooks(survey: Survey, called: list[Callback]) -> AsyncIterator[ReachFinding]:
+    """Yield the callbacks that the API server cannot reach from its node."""
+    for callback in called:
+        name, number = _service_port(callback)
+        frontend = survey.frontend_at(name, number)
+        if name not in survey.frontends:
+            cause = f"{name} does not exist"
+        elif frontend is None:
+            cause = f"{name} has no port {callback.port}"
         elif any(end.is_unknown for end in frontend.pods):
             continue
         else:
-            flows = [f for place in places for f in frontend.flows(End("", [place], ()))]
-            cause = await survey.why_failed(flows, frontend)
+            node = survey.lab.blueprint.api_node
+            api_server = End("", [EndLocation(node, parse_ip(survey.lab.nodes[node]))], ())
+            cause = await survey.why_failed(frontend.flows(api_server), frontend)
         if cause:
-            summary = f"the API server cannot reach {each.what} at {name}:{each.port}"
-            yield ReachFinding(name, "webhook", summary, cause, bool(frontend and frontend.pods))
+            summary = f"the API server cannot reach {callback.what} at {name}:{callback.port}"
+            has_pods = bool(frontend and frontend.pods)
+            yield ReachFinding(name, "webhook", summary, cause, depends_on_plugin=has_pods)
 
 
-async def _services(survey: Survey, called: set[tuple[str, int]]) -> AsyncIterator[ReachFinding]:
+# Services without a client
+
+
+async def _services(survey: Survey, called: list[Callback]) -> AsyncIterator[ReachFinding]:
+    """Yield the ports of Services that no client can reach, except those of ``called``."""
+    called_ports = set(map(_service_port, called))
     for name, frontends in survey.frontends.items():
-        for each in frontends if name != API_SERVER else ():
-            is_skipped = each.is_node_port or SCTP_PORTS.has(each.number)
-            is_added = each.pods and not any(end.name for end in each.pods)
-            if is_skipped or is_added or (name, each.number) in called or _is_used(survey, each):
+        for frontend in frontends:
+            if (name, frontend.number) in called_ports or not _needs_client(frontend):
                 continue
-            clients = [end for end in survey.clients_of(name, each) if not end.is_host]
-            if each.backends and not each.pods and not clients:
-                continue
-            # Every cluster has the pods of cluster DNS, so there is always a client.
-            clients += (e for e in survey.lab.ends if not e.name and e not in each.pods)
-            client = max(clients, key=lambda end: _closeness(survey, end, each), default=None)
-            cause = await survey.why_failed(each.flows(client) if client else [], each)
-            if cause:
-                port = ports_text(Ranges.span(each.number, each.number))
+            if not _is_used(survey, frontend) and (cause := await _why_unused(survey, frontend)):
+                port = ports_text(Ranges.single(frontend.number))
                 yield ReachFinding(name, "service", f"nobody can reach {name} on {port}", cause)
+
+
+def _needs_client(frontend: Frontend) -> bool:
+    """Return whether a frontend belongs to the input, and pods can be expected to use it."""
+    if frontend.name == API_SERVER or frontend.is_node_port or SCTP_PORTS.has(frontend.number):
+        return False
+    # Pods without a name were added by Podwire.
+    return not frontend.pods or any(end.name for end in frontend.pods)
 
 
 def _is_used(survey: Survey, frontend: Frontend) -> bool:
@@ -103,37 +130,75 @@ def _is_used(survey: Survey, frontend: Frontend) -> bool:
 
     Pods on the host network do not count, because a node can always reach its own pods.
     """
+    pairs, service = survey.table.pairs, frontend.name
     for key, ends in survey.groups.items():
-        access = survey.table.pairs.get((key, frontend.name), BLOCKED)
-        if not ends[0].is_host and (access.for_some | access.unknown).has(frontend.number):
+        if not ends[0].is_host and pairs.get((key, service), BLOCKED).may_reach(frontend.number):
             return True
         # The outside and the Service's own pods have no row with its ClusterIP.
-        for end, number in frontend.backends:
-            access = survey.table.pairs.get((key, end.name if end else ""), BLOCKED)
-            is_direct = end is not None and (ends[0].region or key == end.name)
-            if is_direct and (access.for_some | access.unknown).has(number):
+        for backend, number in frontend.backends:
+            if backend is None:
+                continue
+            is_direct = ends[0].region or key == backend.name
+            if is_direct and pairs.get((key, backend.name), BLOCKED).may_reach(number):
                 return True
     return False
 
 
-def _closeness(survey: Survey, client: End, frontend: Frontend) -> tuple[bool, ...]:
+async def _why_unused(survey: Survey, frontend: Frontend) -> str:
+    """Explain why the likeliest client cannot reach a frontend; return "" if there is no fault."""
+    clients = [end for end in survey.clients_of(frontend.name, frontend) if not end.is_host]
+    has_only_external_endpoints = frontend.backends and not frontend.pods
+    if has_only_external_endpoints and not clients:
+        return ""
+    # The pods that Podwire added for cluster DNS serve as a client if the input has no other.
+    for end in survey.lab.ends:
+        if not end.name and end not in frontend.pods:
+            clients.append(end)
+    if not clients:
+        return await survey.why_failed([], frontend)
+    likeliest = max(clients, key=lambda client: _closeness(survey, client, frontend))
+    return await survey.why_failed(frontend.flows(likeliest), frontend)
+
+
+class _Closeness(NamedTuple):
+    """The signs that a client was meant to reach a Service, the strongest one first."""
+
+    can_leave: bool
+    reaches_other_port: bool
+    is_named_by_a_rule: bool
+    shares_namespace: bool
+
+
+def _closeness(survey: Survey, client: End, frontend: Frontend) -> _Closeness:
     """Rank a client by how likely it was meant to reach a Service, which gives the best cause."""
-    passages = (each for end in frontend.pods for each in survey.matrix.between(client, end))
-    conditions = (each for end in frontend.pods for each in end.ingress.conditions)
-    is_named = any(each.peers.has(client.addresses[0]) for each in conditions)
-    is_near = namespace_of(client.pod or {}) == namespace_of(frontend.service)
-    can_leave = any(survey.matrix.can_leave(client, e, n) for e, n in frontend.backends if e)
-    return can_leave, any(each.open for each in passages), is_named, is_near
+    can_leave = reaches_other_port = is_named_by_a_rule = False
+    for end, number in frontend.backends:
+        if end is None:
+            continue
+        if survey.matrix.can_leave(client, end, number):
+            can_leave = True
+        if any(passage.open for passage in survey.matrix.between(client, end)):
+            reaches_other_port = True
+        if any(condition.peers.has(client.addresses[0]) for condition in end.ingress.conditions):
+            is_named_by_a_rule = True
+    shares_namespace = namespace_of(client.pod or {}) == namespace_of(frontend.service)
+    return _Closeness(can_leave, reaches_other_port, is_named_by_a_rule, shares_namespace)
+
+
+# Clients of the API server
 
 
 async def _api_clients(survey: Survey) -> AsyncIterator[ReachFinding]:
-    roles = bound_accounts(each.object for each in survey.lab.inputs.documents)
+    """Yield the workloads whose service account has a role, but that cannot reach the API."""
+    roles = bound_accounts(document.object for document in survey.lab.inputs.documents)
     frontend = survey.frontends[API_SERVER][0]
     for end in survey.lab.ends:
         account = namespace_of(end.pod or {}), dig(end.pod, "spec", "serviceAccountName")
         access = survey.table.pairs.get((end.name, API_SERVER), BLOCKED)
-        is_suspect = end.name and account in roles and not access.for_all | access.unknown
-        if is_suspect and (cause := await survey.why_failed(frontend.flows(end), frontend)):
+        if not end.name or account not in roles or access.for_all or access.unknown:
+            continue
+        if cause := await survey.why_failed(frontend.flows(end), frontend):
             summary = f"{end.name} has {roles[account]}, but cannot reach the API server"
-            is_undefined = any(each.is_block for each in end.egress.conditions)
-            yield ReachFinding(end.name, "api-server", summary, cause, is_undefined)
+            yield ReachFinding(
+                end.name, "api-server", summary, cause, depends_on_plugin=end.egress.has_blocks
+            )

@@ -1,4 +1,8 @@
-"""The cluster of the user's objects in virtual time, and the ways to look into it."""
+"""The cluster of the user's objects in virtual time, and the ways to look into it.
+
+A ``Lab`` is a snapshot: it groups the running pods into ends, knows which addresses the cluster
+uses, sends probes, and words the causes of failures with the names that the user's input has.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +36,11 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.reach.blueprint.install import why_not_ready
 from podwire.emulator.reach.core.conditions import Firewall, whole_blocks
 from podwire.emulator.reach.core.ends import RESERVED, End, EndLocation, merged, workload_of
-from podwire.emulator.reach.core.ranges import prefix, union
+from podwire.emulator.reach.core.ranges import Ranges, prefix, union
 from podwire.emulator.reach.outside import MACHINE, Outside
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.diagnosis.core.attempt import Flow, Lookup
@@ -51,6 +55,8 @@ if TYPE_CHECKING:
 Progress = Callable[[str], None]
 # An object's name, with or without its namespace.
 _NAME: Final = re.compile(r"(?<![\w/=.-])([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*[a-z0-9]")
+# Matches the workloads whose pods have names that the input determines.
+_HAS_STABLE_PODS: Final = re.compile("/(pod|statefulset)/")
 
 
 class Scenario(NamedTuple):
@@ -72,49 +78,55 @@ class Lab:
         evidence: Evidence,
         outside: Outside | None,
     ) -> None:
-        self.cluster, self.api, self.scenario, self.evidence = cluster, api, scenario, evidence
+        self.cluster = cluster
+        self.api = api
+        self.scenario = scenario
+        self.evidence = evidence
         self.inputs, self.blueprint, self.outage = scenario
         self.status = cluster.status()
-        hosts = {each.name: each for each in cluster.nodes if each.name in evidence.nodes}
-        client = hosts.pop(MACHINE)
-        self._kernels = {name: each.node.kernel for name, each in hosts.items()}
-        # The addresses of the nodes that work.
-        self.nodes = {name: each.address for name, each in hosts.items()}
-        is_down = self.outage.stops_api and self.blueprint.api_node not in self.nodes
-        self.why_api_is_down = f"the API server's node {self.blueprint.api_node} is down" * is_down
-        # To a walker, a machine without a name drops every frame.
-        named = [e if e["name"] in hosts else {**e, "name": ""} for e in self.status["nodes"]]
-        self._walked = cast("ClusterStatus", {**self.status, "nodes": named})
+
+        # The machines that work.
+        machines = {node.name: node for node in cluster.nodes if node.name in evidence.nodes}
+        client = machines.pop(MACHINE)
+        self._kernels = {name: machine.node.kernel for name, machine in machines.items()}
+        # The address of each working node.
+        self.nodes = {name: machine.address for name, machine in machines.items()}
+        self.why_api_is_down = ""
+        if self.outage.stops_api and self.blueprint.api_node not in self.nodes:
+            self.why_api_is_down = f"the API server's node {self.blueprint.api_node} is down"
+        self._walked = self._status_for_walks()
         self.outside = outside or Outside(
             client.node.kernel, parse_ip(client.address), self._kernels.values()
         )
-        self._firewalls = {k: Firewall(v.root.netfilter) for k, v in self._kernels.items()}
-        pods = [each for each in evidence.all("Pod") if self._node_of(each)]
-        self.ends = merged([*map(self._end_of, pods)])
+
+        # The pods.
+        self._firewalls = {
+            name: Firewall(kernel.root.netfilter) for name, kernel in self._kernels.items()
+        }
+        self.ends = merged([self._end_of(pod) for pod in evidence.all("Pod") if self._node_of(pod)])
         self.by_address: dict[int, list[End]] = defaultdict(list)
         for end in self.ends:
-            for place in end.locations:
-                self.by_address[place.address].append(end)
-        self._names = {
-            name: workload_of(pod) or "cluster DNS"
-            for pod in evidence.all("Pod")
-            if not re.search("/(pod|statefulset)/", workload_of(pod))
-            for name in (name_of(pod), label(pod))
-        }
-        self.workloads = {*map(workload_of, evidence.all("Pod"))} - {""}
-        templates = (dig(each, "spec", "template") or each for each in self.blueprint.objects)
-        # Whether the input chooses a node for any pod; otherwise the scheduler has placed all.
-        self.has_placement = any(dig(each, "spec", "nodeName") for each in templates)
-        self.has_policies = any(e.object["kind"].endswith("Policy") for e in self.inputs.documents)
-        dns = services_at(self.blueprint.cluster["kubelet"].get("clusterDNS", ""), evidence)
-        servers = (pod for each in dns for pod in selected_pods(each, evidence))
-        self.is_dns_unknown = any(map(self.is_unknown, servers))
-        own = (*self.blueprint.pod_ranges, Prefix.parse(evidence.service_cidr))
-        nodes = Prefix.parse(self.blueprint.cluster["nodeNetwork"]["cidr"].partition(",")[0])
-        # Those of pods and Services.  Where they share a range with machines, so may other hosts.
-        self.ranges = union(prefix(*each) for each in own)
-        self.own_ranges = self.ranges - prefix(*nodes)
-        self._connect_outside()
+            for location in end.locations:
+                self.by_address[location.address].append(end)
+        self._names = _generated_names(evidence.all("Pod"))
+        self.workloads = set(map(workload_of, evidence.all("Pod"))) - {""}
+
+        # The input.
+        self.has_placement = any(map(_names_a_node, self.blueprint.objects))
+        kinds = {document.object["kind"] for document in self.inputs.documents}
+        self.has_policies = any(kind.endswith("Policy") for kind in kinds)
+        self.is_dns_unknown = self._is_dns_unknown()
+
+        # The address ranges of pods and Services.
+        cidrs = (*self.blueprint.pod_ranges, Prefix.parse(evidence.service_cidr))
+        self.ranges = union(prefix(*cidr) for cidr in cidrs)
+        # Where these share a range with machines, so may hosts outside the cluster.
+        node_cidr = Prefix.parse(self.blueprint.cluster["nodeNetwork"]["cidr"].partition(",")[0])
+        self.own_ranges = self.ranges - prefix(*node_cidr)
+        next_hops = self._next_hops()
+        # The single addresses that machines, pods and Services have.
+        self.used = union(map(Ranges.single, {*self._assigned_addresses(), *next_hops}))
+        self._connect_outside(next_hops)
 
     @classmethod
     async def of(
@@ -128,6 +140,13 @@ class Lab:
         evidence = await gather(api, cluster.status(), cluster.control)
         return cls(cluster, api, scenario, evidence, earlier.outside if earlier else None)
 
+    def _status_for_walks(self) -> ClusterStatus:
+        """Return the status without the names of failed nodes, which then drop every frame."""
+        nodes = []
+        for node in self.status["nodes"]:
+            nodes.append(node if node["name"] in self.nodes else {**node, "name": ""})
+        return cast("ClusterStatus", {**self.status, "nodes": nodes})
+
     def _node_of(self, pod: Object) -> str:
         """Return the machine of a pod that runs, or ""."""
         node = machine_of(pod["spec"].get("nodeName") or "", self.evidence)
@@ -138,45 +157,81 @@ class Lab:
         """Return whether a policy that is not enforced may select a pod."""
         namespace = self.evidence.get("Namespace", namespace_of(pod))
         labels = dig(namespace, "metadata", "labels") or {}
-        return any(each.may_select(pod, labels) for each in self.inputs.unenforced)
+        return any(policy.may_select(pod, labels) for policy in self.inputs.unenforced)
+
+    def _is_dns_unknown(self) -> bool:
+        """Return whether a policy that is not enforced may select a pod of cluster DNS."""
+        address = self.blueprint.cluster["kubelet"].get("clusterDNS", "")
+        for service in services_at(address, self.evidence):
+            if any(map(self.is_unknown, selected_pods(service, self.evidence))):
+                return True
+        return False
 
     def _end_of(self, pod: Object) -> End:
-        node, address = self._node_of(pod), parse_ip(pod["status"]["podIP"])
-        end = End(workload_of(pod), [EndLocation(node, address)], (address,), pod)
-        end.is_unknown, root = self.is_unknown(pod), self._kernels[node].root
+        """Return the end of a single running pod."""
+        location = EndLocation(self._node_of(pod), parse_ip(pod["status"]["podIP"]))
+        end = End(
+            workload_of(pod), [location], (location.address,), pod, is_unknown=self.is_unknown(pod)
+        )
         if end.is_host:
-            end.addresses += tuple(each.ip for each in root.addrs() if each.scope == "global")
+            addresses = self._kernels[location.node].root.addrs()
+            end.addresses += tuple(entry.ip for entry in addresses if entry.scope == "global")
         else:
-            place = end.locations[0]
-            end.ingress, end.egress = self._side(place, "ingress"), self._side(place, "egress")
+            end.ingress = self._side(location, "ingress")
+            end.egress = self._side(location, "egress")
         return end
 
-    def _side(self, place: EndLocation, direction: Direction) -> Side:
-        route = self._kernels[place.node].root.main.lookup(place.address)
+    def _side(self, location: EndLocation, direction: Direction) -> Side:
+        """Read the conditions of one direction of a pod from its node's firewall."""
+        route = self._kernels[location.node].root.main.lookup(location.address)
         assert route is not None
-        side = self._firewalls[place.node].side(direction, route.dev, place.address)
-        pod = end_at(format_ip(place.address), 0, self.evidence)
+        side = self._firewalls[location.node].side(direction, route.dev, location.address)
+        pod = end_at(format_ip(location.address), 0, self.evidence)
         blocks = whole_blocks(policies_of(pod, direction, self.evidence), direction)
         return side._replace(conditions=(*side.conditions, *blocks))
 
-    def _connect_outside(self) -> None:
-        """Find the addresses that the cluster uses, and route them from the outside."""
-        evidence, nodes = self.evidence, {k: parse_ip(v) for k, v in self.nodes.items()}
-        hops = {e.ip: nodes[name] for name, k in self._kernels.items() for e in k.root.addrs()}
-        hops |= {each.address: nodes[each.node] for end in self.ends for each in end.locations}
-        used, endpoints = {*evidence.topology.by_address}, set()
-        for service in evidence.all("Service"):
-            own = endpoints_of(service, None, evidence)
-            endpoints |= {parse_ip(each.ip) for each in own}
-            # A load balancer sends to a node that has an endpoint.
-            entry = next((hops[parse_ip(e.ip)] for e in own if parse_ip(e.ip) in hops), None)
+    def _next_hops(self) -> dict[int, int]:
+        """Return for each address that the outside can reach the address of the node to send to."""
+        node_addresses = {name: parse_ip(address) for name, address in self.nodes.items()}
+        next_hops: dict[int, int] = {}
+        for name, kernel in self._kernels.items():
+            for entry in kernel.root.addrs():
+                next_hops[entry.ip] = node_addresses[name]
+        for end in self.ends:
+            for location in end.locations:
+                next_hops[location.address] = node_addresses[location.node]
+        for service in self.evidence.all("Service"):
             for address in map(parse_ip, external_addresses(service)):
-                hops.setdefault(address, entry or min(nodes.values()))
-            if (address := service["spec"].get("clusterIP")) not in (None, "", "None"):
-                used.add(parse_ip(address))
-        used |= {parse_ip(each) for each in evidence.pods_by_address}
-        self.used = union(prefix(each, 32) for each in {*used, *hops})
-        self.outside.add_routes({k: v for k, v in hops.items() if not RESERVED.has(k)})
+                # A load balancer sends to a node that has an endpoint.
+                node = self._node_with_endpoint(service, next_hops)
+                next_hops.setdefault(address, node or min(node_addresses.values()))
+        return next_hops
+
+    def _node_with_endpoint(self, service: Object, next_hops: Mapping[int, int]) -> int | None:
+        for endpoint in endpoints_of(service, None, self.evidence):
+            if node := next_hops.get(parse_ip(endpoint.ip)):
+                return node
+        return None
+
+    def _assigned_addresses(self) -> Iterator[int]:
+        """Yield the addresses of all machines and pods, also failed ones, and all ClusterIPs."""
+        yield from self.evidence.topology.by_address
+        yield from map(parse_ip, self.evidence.pods_by_address)
+        for service in self.evidence.all("Service"):
+            cluster_ip = service["spec"].get("clusterIP")
+            if cluster_ip not in (None, "", "None"):
+                yield parse_ip(cluster_ip)
+
+    def _connect_outside(self, next_hops: Mapping[int, int]) -> None:
+        """Route the cluster's addresses from the outside, and give it the external endpoints."""
+        routable = {
+            address: node for address, node in next_hops.items() if not RESERVED.has(address)
+        }
+        self.outside.add_routes(routable)
+        endpoints = set()
+        for service in self.evidence.all("Service"):
+            for endpoint in endpoints_of(service, None, self.evidence):
+                endpoints.add(parse_ip(endpoint.ip))
         for address in sorted(endpoints):
             self.add_outside(address)
 
@@ -188,18 +243,19 @@ class Lab:
 
     async def walk(self, flows: Iterable[Flow], progress: Progress) -> dict[Flow, list[Path]]:
         """Send each flow through the nodes' packet paths, once for each choice on its way."""
-        found: dict[Flow, list[Path]] = {each: [] for each in flows}
-        distinct = [*found]
+        paths: dict[Flow, list[Path]] = {flow: [] for flow in flows}
+        distinct = list(paths)
         async with contextlib.AsyncExitStack() as stack:
             walker = Walker(self._walked, self.cluster.control, stack)
-            for at in range(0, len(distinct), MAX_FLOWS):
-                progress(f"{at:,} of {len(distinct):,} probes")
-                for path in await walker.paths_of(distinct[at : at + MAX_FLOWS]):
-                    found[path.flow].append(path)
-        return found
+            for start in range(0, len(distinct), MAX_FLOWS):
+                progress(f"{start:,} of {len(distinct):,} probes")
+                for path in await walker.paths_of(distinct[start : start + MAX_FLOWS]):
+                    paths[path.flow].append(path)
+        return paths
 
     async def cause(self, failed: Path, lookup: Lookup | None = None) -> str:
         """Explain a failed path, which can be the query of a ``lookup``."""
+        # Probes record no steps, so the path is walked again with the same choices.
         async with contextlib.AsyncExitStack() as stack:
             walker = Walker(self._walked, self.cluster.control, stack)
             [path] = await walker.follow([Path(failed.flow, dict(failed.options))], records=True)
@@ -209,8 +265,8 @@ class Lab:
             query = replace(exchange, purpose="lookup")
             attempt = replace(attempt, lookup=lookup, exchanges=(query,))
         names = self.evidence.pod_names
-        found = explain(attempt, self.evidence) or symptoms.describe(attempt, names)
-        return self.reworded(found.cause if found else exchange.text, path.flow.source)
+        finding = explain(attempt, self.evidence) or symptoms.describe(attempt, names)
+        return self.reworded(finding.cause if finding else exchange.text, path.flow.source)
 
     def why_absent(self, name: str) -> str:
         """Explain why a workload has no running pod, or that it or a Service does not exist."""
@@ -220,21 +276,46 @@ class Lab:
 
     @cached_property
     def stuck(self) -> dict[str, str]:
-        """Why a pod of a workload does not run, unless another one has replaced it."""
-        found: dict[str, str] = {}
-        for pod in (each for each in self.evidence.all("Pod") if not self._node_of(each)):
-            name, node = workload_of(pod), pod["spec"].get("nodeName")
-            is_replaced = is_deleting(pod) and not re.search("/(pod|statefulset)/", name)
+        """For each workload, why one of its pods does not run, unless that pod was replaced."""
+        reasons: dict[str, str] = {}
+        for pod in self.evidence.all("Pod"):
+            if self._node_of(pod):
+                continue
+            workload, node = workload_of(pod), pod["spec"].get("nodeName")
+            # A pod with a stable name is replaced only when it is gone, which needs its node.
+            is_replaced = is_deleting(pod) and not _HAS_STABLE_PODS.search(workload)
             if not node or node in self.nodes:
-                found[name] = why_not_ready(pod).partition(" preemption:")[0].removesuffix(".")
+                reason = why_not_ready(pod).partition(" preemption:")[0]
+                reasons[workload] = reason.removesuffix(".")
             elif not is_replaced:
-                found.setdefault(name, f"nothing replaces its pod on {node}")
-        return found
+                reasons.setdefault(workload, f"nothing replaces its pod on {node}")
+        return reasons
 
     def reworded(self, cause: str, source: str = "") -> str:
-        """Replace the names in a cause that the input does not have."""
-        is_outside = parse_ip(source) in self.outside.addresses if source else False
+        """Replace the names in a cause that the input does not have: of pods, and of the client.
+
+        ``source`` is the address from which the failed connection was sent.
+        """
+        client_name = "the outside"
+        if source and parse_ip(source) in self.outside.addresses:
+            client_name = source
         cause = cause.replace(f"{MACHINE} ({source})", MACHINE)
         cause = cause.replace(f"{MACHINE} has the address", "the outside host has the address")
-        names = self._names | {MACHINE: source if is_outside else "the outside"}
-        return _NAME.sub(lambda each: names.get(each[0], each[0]), cause).removesuffix(".")
+        names = self._names | {MACHINE: client_name}
+        return _NAME.sub(lambda match: names.get(match[0], match[0]), cause).removesuffix(".")
+
+
+def _generated_names(pods: Iterable[Object]) -> dict[str, str]:
+    """Map each generated name of a pod, with and without its namespace, to its workload."""
+    names = {}
+    for pod in pods:
+        workload = workload_of(pod)
+        if not _HAS_STABLE_PODS.search(workload):
+            names[name_of(pod)] = names[label(pod)] = workload or "cluster DNS"
+    return names
+
+
+def _names_a_node(obj: Object) -> bool:
+    """Return whether a pod or a controller chooses its node, instead of the scheduler."""
+    pod = dig(obj, "spec", "template") or obj
+    return bool(dig(pod, "spec", "nodeName"))

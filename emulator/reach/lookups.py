@@ -28,8 +28,9 @@ MAX_PARALLEL: Final = 64
 
 async def failed_lookups(lab: Lab) -> dict[End, str]:
     """Return the cause for each end of the input that cannot resolve a Service's name."""
-    ends, slots = [each for each in lab.ends if each.name], asyncio.Semaphore(MAX_PARALLEL)
-    controls = {each["name"]: each["control"] for each in lab.status["nodes"]}
+    ends = [end for end in lab.ends if end.name]
+    slots = asyncio.Semaphore(MAX_PARALLEL)
+    controls = {node["name"]: node["control"] for node in lab.status["nodes"]}
 
     async def look_up(end: End) -> LookupOutcome | None:
         assert end.pod is not None
@@ -37,19 +38,24 @@ async def failed_lookups(lab: Lab) -> dict[End, str]:
         async with slots, NodeClient(controls[end.locations[0].node], lab.cluster.control) as node:
             return await node.probe_lookup(*pod, NAME, hosts_only=False, timeout_s=TIMEOUT_S)
 
-    outcomes = zip(ends, await asyncio.gather(*map(look_up, ends)), strict=True)
-    return {end: await _cause(lab, end, e) for end, e in outcomes if e is None or e["error"]}
+    outcomes = await asyncio.gather(*map(look_up, ends))
+    causes = {}
+    for end, outcome in zip(ends, outcomes, strict=True):
+        if outcome is None or outcome["error"]:
+            causes[end] = await _cause(lab, end, outcome)
+    return causes
 
 
 def uses_cluster_dns(end: End) -> bool:
-    """Return whether a pod asks cluster DNS, and not the name server of its node or its own."""
+    """Return whether a pod queries cluster DNS, and not the name server of its node or its own."""
     policy = dig(end.pod, "spec", "dnsPolicy")
-    return bool(
-        policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not end.is_host)
-    )
+    if policy == "ClusterFirst":
+        return not end.is_host
+    return bool(policy == "ClusterFirstWithHostNet")
 
 
 async def _cause(lab: Lab, end: End, outcome: LookupOutcome | None) -> str:
+    """Explain a failed lookup by the pod's settings, or else by the path of its query."""
     if outcome is None:
         return "its container has not started"
     policy, servers = dig(end.pod, "spec", "dnsPolicy"), tuple(outcome["servers"])

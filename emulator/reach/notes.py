@@ -17,13 +17,14 @@ MAX_FILES: Final = 20
 
 
 def notes_of(inputs: Inputs, blueprint: Blueprint) -> Iterator[str]:
-    """Yield one sentence for each."""
-    for each in inputs.unenforced:
-        name = "/".join(filter(None, (each.namespace, each.name)))
-        yield f"{each.kind} {name} is not enforced: {each.reason.removesuffix('.')}."
+    """Yield the report's notes: unenforced policies, warnings, assumptions and skipped input."""
+    for policy in inputs.unenforced:
+        name = "/".join(filter(None, (policy.namespace, policy.name)))
+        yield f"{policy.kind} {name} is not enforced: {policy.reason.removesuffix('.')}."
     yield from inputs.warnings
     yield from blueprint.assumptions
     if inputs.skipped_files:
         yield f"Skipped files that are not manifests: {abridged(inputs.skipped_files, MAX_FILES)}."
-    if kinds := sorted(inputs.skipped_kinds.items()):
-        yield f"Skipped kinds: {', '.join(f'{kind} ({count})' for kind, count in kinds)}."
+    if inputs.skipped_kinds:
+        counts = [f"{kind} ({count})" for kind, count in sorted(inputs.skipped_kinds.items())]
+        yield f"Skipped kinds: {', '.join(counts)}."

@@ -31,6 +31,7 @@ _UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 MAX_TOLERATION_S: Final = 900
 EVICTION_WITHIN_S: Final = 1800.0
 POLL_S: Final = 10.0
+# The zones or nodes that an error names.
 MAX_LISTED: Final = 8
 
 
@@ -44,29 +45,36 @@ class Outage(NamedTuple):
     @classmethod
     def of(cls, selections: Sequence[str], blueprint: Blueprint) -> Outage:
         """Return the outage of each ``zone=NAME`` and ``node=NAME``; raises UsageError."""
-        every = [e for e in load_spec(json.dumps(blueprint.cluster)).nodes if not e.is_client]
-        nodes = frozenset(name for each in selections for name in _selected(each, every, blueprint))
-        if not (left := [each for each in every if each.name not in nodes]):
+        machines = load_spec(json.dumps(blueprint.cluster)).nodes
+        nodes = [machine for machine in machines if not machine.is_client]
+        failing: frozenset[str] = frozenset()
+        for selection in selections:
+            failing = failing.union(_selected(selection, nodes, blueprint))
+        remaining = [node for node in nodes if node.name not in failing]
+        if not remaining:
             raise UsageError("--without: no node would be left")
-        if blueprint.api_node not in nodes:
-            return cls(nodes)
-        if any(each.labels.keys() & ROLE_LABELS for each in left):
-            return cls(nodes, False, ("The other control plane nodes are assumed to take over.",))
-        return cls(nodes, True, ("No control plane is left, so no pod or endpoint is replaced.",))
+        if blueprint.api_node not in failing:
+            return cls(failing)
+        if any(node.labels.keys() & ROLE_LABELS for node in remaining):
+            return cls(failing, notes=("The other control plane nodes are assumed to take over.",))
+        note = "No control plane is left, so no pod or endpoint is replaced."
+        return cls(failing, stops_api=True, notes=(note,))
 
     def prepared(self, blueprint: Blueprint) -> Blueprint:
-        """Return the blueprint in which the cluster reacts to this outage as the real one would."""
-        timings = {"timings": {"notReadyAfter": "24h"}} if self.stops_api else {}
-        return replace(blueprint, cluster=blueprint.cluster | timings)
+        """Return the blueprint of a cluster that reacts to this outage as the real one would."""
+        if not self.stops_api:
+            return blueprint
+        # The emulated control plane keeps running, so it must not notice the failed nodes.
+        return replace(blueprint, cluster=blueprint.cluster | {"timings": {"notReadyAfter": "24h"}})
 
     async def cause(self, cluster: VirtualCluster, api: RestClient) -> None:
-        """Return when the nodes are down, and their pods are evicted and replaced."""
+        """Power off the nodes, and wait until their pods are evicted and replaced."""
         injector = cluster.injector(api)
         for node in sorted(self.nodes):
             await injector.add(await injector.plan(KINDS["poweroff"], node))
         for _ in range(int(EVICTION_WITHIN_S / POLL_S)):
             pods = (await api.list(PODS)).items
-            lost = (each for each in pods if each["spec"].get("nodeName") in self.nodes)
+            lost = (pod for pod in pods if pod["spec"].get("nodeName") in self.nodes)
             if self.stops_api or all(map(_has_reacted, lost)):
                 await settle(api)
                 return
@@ -75,14 +83,18 @@ class Outage(NamedTuple):
 
 
 def _selected(selection: str, nodes: Sequence[NodeSpec], blueprint: Blueprint) -> list[str]:
+    """Return the names of the nodes that ``zone=NAME`` or ``node=NAME`` selects."""
     kind, _, name = selection.partition("=")
     if kind not in ("zone", "node") or not name:
         raise UsageError(f"--without: expected zone=NAME or node=NAME, got {selection!r}")
-    name = blueprint.node_names.get(name, name) if kind == "node" else name
-    values = {e.name: e.labels.get(ZONE, e.zone) if kind == "zone" else e.name for e in nodes}
-    if found := [node for node, value in values.items() if value == name]:
-        return found
-    known = listed(sorted(filter(None, values.values())), MAX_LISTED)
+    if kind == "node":
+        name = blueprint.node_names.get(name, name)
+        value_of = {node.name: node.name for node in nodes}
+    else:
+        value_of = {node.name: node.labels.get(ZONE, node.zone) for node in nodes}
+    if selected := [node for node, value in value_of.items() if value == name]:
+        return selected
+    known = listed(sorted(filter(None, value_of.values())), MAX_LISTED)
     hint = f"the {kind}s are {known}" if known else f"no Node has the label {ZONE}"
     raise UsageError(f"--without {selection}: there is no such {kind}; {hint}")
 
@@ -91,12 +103,20 @@ def _has_reacted(pod: Object) -> bool:
     """Return whether a pod on a failed node is being deleted, or stays and is not ready."""
     if dig(pod, "metadata", "deletionTimestamp"):
         return True
-    seconds = [
-        each.get("tolerationSeconds")
-        for each in items(pod, "spec", "tolerations")
-        if each.get("effect") in (None, "", "NoExecute")
-        and each.get("key") in (None, "", _UNREACHABLE)
-    ]
-    stays = bool(seconds) and all(each is None or each > MAX_TOLERATION_S for each in seconds)
-    conditions = items(pod, "status", "conditions")
-    return stays and not any((e["type"], e["status"]) == ("Ready", "True") for e in conditions)
+    for condition in items(pod, "status", "conditions"):
+        if condition["type"] == "Ready" and condition["status"] == "True":
+            return False
+    return _is_never_evicted(pod)
+
+
+def _is_never_evicted(pod: Object) -> bool:
+    """Return whether a pod tolerates an unreachable node; its shortest toleration counts."""
+    is_tolerated = False
+    for toleration in items(pod, "spec", "tolerations"):
+        has_effect = toleration.get("effect") in (None, "", "NoExecute")
+        if has_effect and toleration.get("key") in (None, "", _UNREACHABLE):
+            seconds = toleration.get("tolerationSeconds")
+            if seconds is not None and seconds <= MAX_TOLERATION_S:
+                return False
+            is_tolerated = True
+    return is_tolerated

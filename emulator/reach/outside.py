@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 MACHINE: Final = "client-0"
 # Each is a network namespace, and a row and a column of the matrix.
 MAX_ADDRESSES: Final = 2048
+# The next hop of each namespace.  No device has this address; a static neighbor entry resolves it.
 _GATEWAY: Final = parse_ip("169.254.1.2")
 
 
@@ -29,7 +30,10 @@ class Outside:
     """The outside addresses, and the routes between them and the cluster."""
 
     def __init__(self, kernel: Kernel, address: int, nodes: Iterable[Kernel]) -> None:
-        self._kernel, self._address, self._nodes = kernel, address, [*nodes]
+        """``kernel`` and ``address`` are those of the client machine."""
+        self._kernel = kernel
+        self._address = address
+        self._nodes = list(nodes)
         self.addresses = {address}
         kernel.root.sysctl["net.ipv4.ip_forward"] = 1
 
@@ -43,17 +47,21 @@ class Outside:
                 "addresses; check fewer policies at a time"
             )
         self.addresses.add(address)
-        root, device = self._kernel.root, f"out{len(self.addresses)}"
-        own = self._kernel.netns_add(device)
-        root.link_add(device, "veth", peer=NIC, peer_ns=own)
-        root.link_set(device, up=True)
-        root.route_replace(Route(Prefix.single(address), dev=device))
-        own.link_set(NIC, up=True)
-        own.addr_add(NIC, address, 32)
-        own.neigh_replace(NIC, _GATEWAY, root.link(device).mac)
-        own.route_add(Route(Prefix(0, 0), dev=NIC, gateway=_GATEWAY, onlink=True))
+        self._add_namespace(f"out{len(self.addresses)}", address)
         for node in self._nodes:
             _route(node.root, address, self._address)
+
+    def _add_namespace(self, name: str, address: int) -> None:
+        """Create a namespace with an address, behind a veth device of the same name."""
+        root = self._kernel.root
+        namespace = self._kernel.netns_add(name)
+        root.link_add(name, "veth", peer=NIC, peer_ns=namespace)
+        root.link_set(name, up=True)
+        root.route_replace(Route(Prefix.single(address), dev=name))
+        namespace.link_set(NIC, up=True)
+        namespace.addr_add(NIC, address, 32)
+        namespace.neigh_replace(NIC, _GATEWAY, root.link(name).mac)
+        namespace.route_add(Route(Prefix(0, 0), dev=NIC, gateway=_GATEWAY, onlink=True))
 
     def add_routes(self, next_hops: Mapping[int, int]) -> None:
         """Let the outside reach addresses in the cluster, each through the given node."""

@@ -10,7 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.net.addr import address_or_none
 from podwire.emulator.reach.core.ranges import ALL_PORTS, PROTOCOLS, SCTP_PORTS, one_port
-from podwire.emulator.reach.core.report import OUTSIDE
+from podwire.emulator.reach.core.report import OUTSIDE, without_addresses
 from podwire.emulator.reach.output import formats, picture
 
 if TYPE_CHECKING:
@@ -42,15 +42,19 @@ class Reachability:
     @property
     def unknown(self) -> tuple[Connection, ...]:
         """The connections that a policy may affect which Podwire does not enforce, and SCTP."""
-        return tuple(each for each in self.connections if each.verdict == "unknown")
+        return tuple(row for row in self.connections if row.verdict == "unknown")
 
     @property
     def exit_code(self) -> int:
         """2 if a flow or the diff is unknown, 1 for a failed expectation or a difference, or 0."""
-        is_unknown = self.is_diff and any(each.numbers & ALL_PORTS for each in self.unknown)
-        if is_unknown or any("unknown" in (each.verdict, each.before) for each in self.flows):
+        # SCTP is always unknown, so only the other protocols count.
+        if self.is_diff and any(row.numbers & ALL_PORTS for row in self.unknown):
             return 2
-        return int(bool(self.opened or self.closed) or not all(each.ok for each in self.flows))
+        if any("unknown" in (flow.verdict, flow.before) for flow in self.flows):
+            return 2
+        if self.opened or self.closed or not all(flow.ok for flow in self.flows):
+            return 1
+        return 0
 
     @property
     def ok(self) -> bool:
@@ -68,38 +72,49 @@ class Reachability:
             raise UsageError(f"expected a port of tcp, udp or sctp, got {port!r} of {protocol!r}")
         if one_port(protocol, port) & SCTP_PORTS:
             return "unknown"
-        addresses = [address_or_none(each) for each in (source, target)]
-        for name, address in zip((source, target), addresses, strict=True):
-            if address is None:
-                self._check_name(name)
-            elif self._outside is None or not self._outside.has(address) or None not in addresses:
-                raise UsageError(f"{name} is not outside the cluster; name a workload or a Service")
-        ends = [
-            n if a is None else OUTSIDE for n, a in zip((source, target), addresses, strict=True)
-        ]
-        for each in self._by_ends.get((ends[0], ends[1]), ()):
-            is_inside = all(ip is None or each.addresses.has(ip) for ip in addresses)
-            if is_inside and each.has_port(port, protocol):
-                return each.verdict
+        source_name, source_address = self._end(source, other=target)
+        target_name, target_address = self._end(target, other=source)
+        address = target_address if source_address is None else source_address
+        for connection in self._by_ends.get((source_name, target_name), ()):
+            has_address = address is None or connection.addresses.has(address)
+            if has_address and connection.has_port(port, protocol):
+                return connection.verdict
         if self._is_unprobed(source, target):
             raise UsageError(f"{source} -> {target} was not probed; ask for it with 'expect'")
         return "blocked"
 
+    def _end(self, name: str, other: str) -> tuple[str, int | None]:
+        """Return an end's name in ``connections``, and its address if it is an outside host."""
+        address = address_or_none(name)
+        if address is None:
+            self._check_name(name)
+            return name, None
+        is_outside = self._outside is not None and self._outside.has(address)
+        if not is_outside or address_or_none(other) is not None:
+            raise UsageError(f"{name} is not outside the cluster; name a workload or a Service")
+        return OUTSIDE, address
+
     def _is_unprobed(self, source: str, target: str) -> bool:
-        without_pods = {each.subject for each in self.findings if each.kind == "no-pod"}
-        return source == target or "/service/" in source or bool({source, target} & without_pods)
+        """Return whether the lack of a connection between two ends does not mean "blocked"."""
+        if source == target or "/service/" in source:
+            return True
+        for finding in self.findings:
+            if finding.kind == "no-pod" and finding.subject in (source, target):
+                return True
+        return False
 
     @cached_property
     def _by_ends(self) -> dict[tuple[str, str], list[Connection]]:
-        found: dict[tuple[str, str], list[Connection]] = {}
-        for each in self.connections:
-            found.setdefault((_short(each.source), _short(each.target)), []).append(each)
-        return found
+        by_ends: dict[tuple[str, str], list[Connection]] = {}
+        for connection in self.connections:
+            ends = without_addresses(connection.source), without_addresses(connection.target)
+            by_ends.setdefault(ends, []).append(connection)
+        return by_ends
 
     def _check_name(self, name: str) -> None:
         if name not in self.names:
-            hint = similar(name, self.names)
-            hint = f"did you mean {hint!r}?" if hint else "write NAMESPACE/KIND/NAME"
+            meant = similar(name, self.names)
+            hint = f"did you mean {meant!r}?" if meant else "write NAMESPACE/KIND/NAME"
             raise UsageError(f"{name!r} is not a workload or Service of the input; {hint}")
 
     def only(self, *, source: str = "", target: str = "") -> Reachability:
@@ -107,12 +122,16 @@ class Reachability:
         for name in {source, target} - {"", OUTSIDE}:
             self._check_name(name)
 
-        def chosen(rows: tuple[Connection, ...]) -> tuple[Connection, ...]:
-            own = (each for each in rows if source in ("", _short(each.source)))
-            return tuple(each for each in own if target in ("", _short(each.target)))
+        def is_chosen(connection: Connection) -> bool:
+            has_source = not source or source == without_addresses(connection.source)
+            return has_source and (not target or target == without_addresses(connection.target))
 
-        opened, closed = chosen(self.opened), chosen(self.closed)
-        return replace(self, connections=chosen(self.connections), opened=opened, closed=closed)
+        return replace(
+            self,
+            connections=tuple(filter(is_chosen, self.connections)),
+            opened=tuple(filter(is_chosen, self.opened)),
+            closed=tuple(filter(is_chosen, self.closed)),
+        )
 
     def __str__(self) -> str:
         return formats.text(self)
@@ -132,7 +151,3 @@ class Reachability:
     def html(self) -> str:
         """Return one web page with the picture and the report; it has no scripts."""
         return picture.html(self)
-
-
-def _short(name: str) -> str:
-    return name.partition(" ")[0]

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.sim.world import World
     from podwire.emulator.reach.core.flows import Question
-    from podwire.emulator.reach.core.report import Connection
+    from podwire.emulator.reach.core.report import Connection, FlowResult
     from podwire.emulator.reach.inputs.model import Inputs
     from podwire.emulator.reach.lab import Progress
 
@@ -62,6 +62,13 @@ class Request:
     surveys: bool = True
 
 
+class _Observation(NamedTuple):
+    """The result for one state of the cluster, with the table that a comparison needs."""
+
+    report: Reachability
+    table: Table
+
+
 def reach(
     *inputs: ReachInput,
     base: ReachInput | Sequence[ReachInput] = (),
@@ -80,13 +87,17 @@ def reach(
     The call needs no running cluster, and blocks until it is done.  Raises ``UsageError`` for
     invalid input.
     """
+    if isinstance(base, str | os.PathLike | Mapping):
+        base = [base]
+    if isinstance(without, str):
+        without = [without]
     request = Request(
-        inputs,
-        [base] if isinstance(base, str | os.PathLike | Mapping) else base,
-        [without] if isinstance(without, str) else without,
-        () if expect is None else read_questions(expect, namespace),
-        namespace,
-        None if cluster_file is None else os.fspath(cluster_file),
+        inputs=inputs,
+        base=base,
+        without=without,
+        questions=() if expect is None else read_questions(expect, namespace),
+        namespace=namespace,
+        cluster_file=None if cluster_file is None else os.fspath(cluster_file),
     )
     if not _has_loop():
         return run(request, lambda _: None)
@@ -106,21 +117,27 @@ def read_questions(expect: object, namespace: str) -> list[Question]:
     if not isinstance(expect, str | os.PathLike):
         return questions_of(expect, "expect", namespace)
     name = os.fspath(expect)
-    lists = [questions_of(each, name, namespace) for each in _documents(name) or [None]]
-    return [each for own in lists for each in own]
+    questions = []
+    # An empty file is rejected like a document that is no list.
+    for document in _documents(name) or [None]:
+        questions += questions_of(document, name, namespace)
+    return questions
 
 
 def _documents(name: str) -> list[Any]:
+    """Return the YAML documents of a file that are not empty."""
     text = read_text_file(name)
     try:
-        return [each for each in load_yaml(text) if each is not None]
+        return [document for document in load_yaml(text) if document is not None]
     except UsageError as error:
         raise UsageError(f"{name}: {error}") from None
 
 
 def _settings(name: str | None) -> Mapping[str, Any]:
-    """Return the content of a cluster file."""
-    settings, *others = (_documents(name) if name is not None else []) or [{}]
+    """Return the content of a cluster file, which may be absent or empty."""
+    if name is None:
+        return {}
+    settings, *others = _documents(name) or [{}]
     if others or not isinstance(settings, Mapping):
         raise UsageError(f"{name}: expected a cluster file, with fields such as serviceCIDR")
     network = settings.get("network")
@@ -140,25 +157,29 @@ def run(request: Request, progress: Progress) -> Reachability:
         raise UsageError("standard input can be read only once")
     progress("reading the input")
     settings = _settings(request.cluster_file)
-    states = [read(e, namespace=request.namespace) for e in (request.base, request.inputs) if e]
-    scenarios = [_scenario(each, settings, request.without) for each in states]
+    base_inputs = read(request.base, namespace=request.namespace) if request.base else None
+    inputs = read(request.inputs, namespace=request.namespace)
+    base = _scenario(base_inputs, settings, without=()) if base_inputs else None
+    scenario = _scenario(inputs, settings, request.without)
 
     async def main(simulated: World) -> Reachability:
         simulated.trace.is_kept = False
         before = None
-        if request.base:
-            async with _running(simulated, scenarios[0], progress) as lab:
+        if base is not None:
+            async with _running(simulated, base, progress) as lab:
                 before = await _observe(lab, request, progress, is_base=True)
-        async with _running(simulated, scenarios[-1], progress) as lab:
+        async with _running(simulated, scenario, progress) as lab:
             if request.without:
                 before = await _observe(lab, request, progress, is_base=True)
                 progress("waiting for evictions")
                 await lab.outage.cause(lab.cluster, lab.api)
-                lab = await Lab.of(lab.cluster, lab.api, lab.scenario, lab)
-            return (await _observe(lab, request, progress, before))[0]
+                lab = await Lab.of(lab.cluster, lab.api, lab.scenario, earlier=lab)
+            return (await _observe(lab, request, progress, before)).report
 
-    notes = dict.fromkeys(note for each in scenarios[::-1] for note in notes_of(*each[:2]))
-    return replace(simulate(main), notes=(*scenarios[-1].outage.notes, *notes))
+    notes = list(notes_of(scenario.inputs, scenario.blueprint))
+    if base is not None:
+        notes += notes_of(base.inputs, base.blueprint)
+    return replace(simulate(main), notes=(*scenario.outage.notes, *dict.fromkeys(notes)))
 
 
 def _scenario(inputs: Inputs, settings: Mapping[str, Any], without: Sequence[str]) -> Scenario:
@@ -169,6 +190,7 @@ def _scenario(inputs: Inputs, settings: Mapping[str, Any], without: Sequence[str
 
 @contextlib.asynccontextmanager
 async def _running(simulated: World, scenario: Scenario, progress: Progress) -> AsyncGenerator[Lab]:
+    """Run the cluster of a scenario, with all of its objects, for the duration of a block."""
     progress("starting the cluster")
     spec = load_spec(json.dumps(scenario.blueprint.cluster))
     with tempfile.TemporaryDirectory(prefix="podwire-reach-") as directory:
@@ -186,51 +208,81 @@ async def _observe(
     lab: Lab,
     request: Request,
     progress: Progress,
-    before: tuple[Reachability, Table] | None = None,
+    before: _Observation | None = None,
     *,
     is_base: bool = False,
-) -> tuple[Reachability, Table]:
+) -> _Observation:
     """Probe one state of the cluster, and compare it with the one ``before``."""
-    old, old_table = before or (Reachability(), Table())
-    found, table = Reachability(), Table()
+    earlier = before or _Observation(Reachability(), Table())
+    report, table = Reachability(), Table()
     if request.surveys:
-        survey = Survey(lab, progress, old_table.regions)
+        survey = Survey(lab, progress, earlier.table.regions)
         await survey.run()
-        table, known = survey.table, {(each.subject, each.summary) for each in old.findings}
-        findings = await findings_of(survey)
-        found = Reachability(
-            () if is_base else table.connections(table.rows()),
-            findings=tuple(
-                replace(e, is_new=(e.subject, e.summary) not in known) for e in findings
-            ),
-            names=tuple(sorted(table.names)),
-            _outside=union(table.regions) - lab.own_ranges,
-        )
+        table = survey.table
+        report = await _report(survey, earlier.report, is_base=is_base)
         if before is not None:
-            opened, closed = table.changes_since(old_table)
+            opened, closed = table.changes_since(before.table)
             if request.without:
-                # That the pods which are left treat a client alike opens nothing.
-                opened = [each for each in opened if each.pair not in old_table.pairs]
-            found = replace(
-                found,
+                # If the remaining pods treat a client alike, "partial" becomes "open", but an
+                # outage has not opened anything.
+                opened = [row for row in opened if row.pair not in before.table.pairs]
+            report = replace(
+                report,
                 is_diff=True,
                 opened=table.connections(opened),
                 closed=await _with_causes(survey, table.connections(closed), progress),
             )
-    flows = []
-    # An expectation is about the last state only.
-    for index, each in enumerate(e for e in request.questions if not (is_base and e.expected)):
-        progress(f"{index:,} of {len(request.questions):,} flows")
-        result = await answer(lab, each)
-        flows.append(replace(result, before=old.flows[index].verdict) if old.flows else result)
-    return replace(found, flows=tuple(flows)), table
+    flows = await _answers(lab, request.questions, earlier.report, progress, is_base=is_base)
+    return _Observation(replace(report, flows=flows), table)
+
+
+async def _report(survey: Survey, earlier: Reachability, *, is_base: bool) -> Reachability:
+    """Return the report of a survey; that of a base needs no list of its connections."""
+    known = {(finding.subject, finding.summary) for finding in earlier.findings}
+    findings = []
+    for finding in await findings_of(survey):
+        findings.append(replace(finding, is_new=(finding.subject, finding.summary) not in known))
+    table = survey.table
+    return Reachability(
+        connections=() if is_base else table.connections(table.rows()),
+        findings=tuple(findings),
+        names=tuple(sorted(table.names)),
+        _outside=union(table.regions) - survey.lab.own_ranges,
+    )
+
+
+async def _answers(
+    lab: Lab,
+    questions: Sequence[Question],
+    earlier: Reachability,
+    progress: Progress,
+    *,
+    is_base: bool,
+) -> tuple[FlowResult, ...]:
+    """Trace the flows, and add to each its verdict in the earlier state, if it has one."""
+    results: list[FlowResult] = []
+    for question in questions:
+        # An expectation is about the last state only.
+        if is_base and question.expected:
+            continue
+        index = len(results)
+        progress(f"{index:,} of {len(questions):,} flows")
+        result = await answer(lab, question)
+        if earlier.flows:
+            result = replace(result, before=earlier.flows[index].verdict)
+        results.append(result)
+    return tuple(results)
 
 
 async def _with_causes(
     survey: Survey, closed: Sequence[Connection], progress: Progress
 ) -> tuple[Connection, ...]:
-    found = []
-    for index, each in enumerate(closed[:MAX_EXPLAINED]):
-        progress(f"causes of {index:,} of {len(closed):,} closed connections")
-        found.append(replace(each, cause=await survey.cause(each)))
-    return (*found, *(replace(each, cause=_UNEXPLAINED) for each in closed[MAX_EXPLAINED:]))
+    """Return the closed connections, of which the first MAX_EXPLAINED get their causes."""
+    explained = []
+    for index, connection in enumerate(closed):
+        cause = _UNEXPLAINED
+        if index < MAX_EXPLAINED:
+            progress(f"causes of {index:,} of {len(closed):,} closed connections")
+            cause = await survey.cause(connection)
+        explained.append(replace(connection, cause=cause))
+    return tuple(explained)

@@ -1,10 +1,14 @@
-"""Probes every pair of workloads, every Service and the outside, and fills a ``Table``."""
+"""Probes every pair of workloads, every Service and the outside, and fills a ``Table``.
+
+The direct connections come first; ``core/matrix.py`` plans their probes.  Their results then show
+which clients reach the same pods of a Service, so that one probe of the Service answers for them.
+"""
 
 from __future__ import annotations
 
 import functools
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.net.addr import format_ip
@@ -12,13 +16,14 @@ from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.reach.core.ends import End, EndLocation, regions, routes
 from podwire.emulator.reach.core.matrix import Matrix
 from podwire.emulator.reach.core.ranges import ALL_PORTS, NONE, SCTP_PORTS, Ranges
+from podwire.emulator.reach.core.report import OUTSIDE, without_addresses
 from podwire.emulator.reach.core.services import API_SERVER, flow, frontends
 from podwire.emulator.reach.core.table import BLOCKED, Access, Table
 from podwire.emulator.reach.lookups import failed_lookups
 from podwire.emulator.reach.outside import MACHINE
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Sequence
+    from collections.abc import Hashable, Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Flow
     from podwire.emulator.diagnosis.core.walked_paths import Path
@@ -29,12 +34,21 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.lab import Lab, Progress
 
 
+class _SharedProbe(NamedTuple):
+    """The connections to a frontend whose result applies to several clients."""
+
+    frontend: Frontend
+    clients: list[End]
+    flows: list[Flow]
+
+
 class Survey:
     """The probes of one state of the cluster; ``run`` sends them."""
 
     def __init__(self, lab: Lab, progress: Progress, other_regions: Sequence[Ranges] = ()) -> None:
         """The regions of the outside will refine ``other_regions``."""
-        self.lab, self._progress = lab, progress
+        self.lab = lab
+        self._progress = progress
         self.table = Table(regions=regions(lab.ends, lab.used, other_regions))
         self._ends = [*lab.ends, *map(self._outside_end, self.table.regions)]
         self.matrix = Matrix(self._ends)
@@ -44,173 +58,275 @@ class Survey:
             if end.key:
                 self.groups[end.key].append(end)
         self.frontends: dict[str, list[Frontend]] = defaultdict(list)
+        node_addresses = list(lab.nodes.values())
         for service in lab.evidence.all("Service"):
-            for each in frontends(service, lab.evidence, lab.by_address, [*lab.nodes.values()]):
-                self.frontends[each.name].append(each)
+            for frontend in frontends(service, lab.evidence, lab.by_address, node_addresses):
+                self.frontends[frontend.name].append(frontend)
         self.table.names = {*self.frontends, *lab.workloads}
         # Why some ends cannot resolve names.
         self.without_dns: dict[End, str] = {}
 
     def _outside_end(self, region: Ranges) -> End:
+        """Choose an address that represents a region, and give it to the outside."""
         # An address in the cluster's own ranges would be a confusing example.
-        spans = (region - self.lab.ranges or region).spans()
-        first, last = max(spans, key=lambda each: each[1] - each[0])
+        candidates = (region - self.lab.ranges) or region
+        first, last = max(candidates.spans(), key=lambda span: span[1] - span[0])
+        # The first address is usually that of a network.
         address = min(first + 1, last)
         self.lab.add_outside(address)
         return End("", [EndLocation(MACHINE, address)], (address,), region=region)
 
     async def run(self) -> None:
-        """Fill the table."""
-        await self._send([*self.matrix.egress_probes()], is_egress=True)
-        await self._send([*self.matrix.ingress_probes()], is_egress=False)
-        for index, (source, sources) in enumerate(self.groups.items()):
-            self._progress(f"connections of {index:,} of {len(self.groups):,} sources")
-            for target, targets in self.groups.items():
-                if isinstance(source, str) or isinstance(target, str):
-                    found = [a for s in sources for t in targets for a in self._direct(s, t)]
-                    self.table.put((source, target), _merged(found))
+        """Send all probes, and fill the table."""
+        await self._send(list(self.matrix.egress_probes()), is_egress=True)
+        await self._send(list(self.matrix.ingress_probes()), is_egress=False)
+        self._put_direct_connections()
         self._progress("DNS lookups")
         self.without_dns = await failed_lookups(self.lab)
         await self._probe_services()
 
+    # Direct connections
+
     async def _send(self, probes: Sequence[Probe], *, is_egress: bool) -> None:
-        flows = [flow(each.start, format_ip(each.goal.address), each.number) for each in probes]
+        """Send one round of probes, and add their results to the matrix."""
+        flows = [flow(probe.start, format_ip(probe.goal.address), probe.number) for probe in probes]
         direction = "egress" if is_egress else "ingress"
         paths = await self.lab.walk(flows, lambda text: self._progress(f"{direction}: {text}"))
-        for probe, each in zip(probes, flows, strict=True):
-            self.matrix.add(probe, _result(probe, paths[each][0]), is_egress=is_egress)
+        for probe, sent in zip(probes, flows, strict=True):
+            self.matrix.add(probe, _result(probe, paths[sent][0]), is_egress=is_egress)
 
-    def _direct(self, source: End, target: End) -> Iterable[Access]:
+    def _put_direct_connections(self) -> None:
+        """Merge the matrix's results for ends into the table's results for workloads."""
+        for index, (source_key, sources) in enumerate(self.groups.items()):
+            self._progress(f"connections of {index:,} of {len(self.groups):,} sources")
+            for target_key, targets in self.groups.items():
+                if isinstance(source_key, Ranges) and isinstance(target_key, Ranges):
+                    continue
+                accesses: list[Access] = []
+                for source in sources:
+                    for target in targets:
+                        accesses += self._direct(source, target)
+                self.table.put((source_key, target_key), _merged(accesses))
+
+    def _direct(self, source: End, target: End) -> Iterator[Access]:
+        """Yield the access on each route from one end to the address of another."""
         # A pod on the host network owns only its declared ports.
         ports = target.declared if target.is_host else ALL_PORTS | SCTP_PORTS
-        for each in self.matrix.between(source, target):
-            unknown = each.unknown | target.declared & SCTP_PORTS
+        for passage in self.matrix.between(source, target):
+            unknown = passage.unknown | (target.declared & SCTP_PORTS)
             if source.is_unknown or target.is_unknown:
                 unknown |= ALL_PORTS
-            opened, undefined = each.open & ports, self._undefined(source, target, each.by_block)
-            yield Access(opened, opened, opened, unknown & ports, undefined)
+            opened = passage.open & ports
+            yield Access(
+                by_name=opened,
+                for_all=opened,
+                for_some=opened,
+                unknown=unknown & ports,
+                undefined=self._undefined(source, target, passage.by_block),
+            )
 
     def _undefined(self, source: End, target: End, by_block: Ranges) -> Ranges:
-        """Return the ports whose result Kubernetes leaves to the network plugin."""
+        """Return the ports whose result Kubernetes leaves to the network plugin.
+
+        It defines neither how policies treat the host network, nor whether an ipBlock matches pods.
+        """
         if source.is_host or target.is_host:
             return ALL_PORTS if self.lab.has_policies else NONE
         return by_block if source.pod and target.pod else NONE
 
+    # Services
+
     async def _probe_services(self) -> None:
-        shared: dict[tuple[int, Hashable], tuple[Frontend, list[End]]] = {}
-        for index, (name, own) in enumerate(self.frontends.items()):
+        """Probe each Service from its clients, and add the results to the table."""
+        probes = self._service_probes()
+        flows: list[Flow] = []
+        for probe in probes:
+            flows += probe.flows
+        paths = await self.lab.walk(flows, lambda text: self._progress(f"Services: {text}"))
+
+        # The access to all ports of each Service, for the clients that are not blocked.
+        by_service: dict[str, dict[End, Access]] = defaultdict(dict)
+        for probe in probes:
+            taken: list[Path] = []
+            for sent in probe.flows:
+                taken += paths[sent]
+            by_client = by_service[probe.frontend.name]
+            for client in probe.clients:
+                access = self._through(probe.frontend, client, taken)
+                if access == BLOCKED:
+                    continue
+                if client in by_client:
+                    access = by_client[client].plus(access)
+                by_client[client] = access
+
+        for service, by_client in by_service.items():
+            for key in dict.fromkeys(client.key for client in by_client):
+                accesses = [by_client.get(end, BLOCKED) for end in self.groups[key]]
+                self.table.put((key, service), _merged(accesses))
+
+    def _service_probes(self) -> list[_SharedProbe]:
+        """Plan one probe for each frontend and each kind of its clients."""
+        probes = []
+        for index, (name, of_service) in enumerate(self.frontends.items()):
             self._progress(f"clients of {index:,} of {len(self.frontends):,} Services")
-            for each in own:
-                for source in self.clients_of(name, each):
-                    key = id(each), each.kind_of(source, self.matrix)
-                    shared.setdefault(key, (each, []))[1].append(source)
-        flows = {key: _flows(each, sources[0]) for key, (each, sources) in shared.items()}
-        everything = (each for own in flows.values() for each in own)
-        paths = await self.lab.walk(everything, lambda text: self._progress(f"Services: {text}"))
-        found: dict[str, dict[End, Access]] = defaultdict(dict)
-        for key, (frontend, sources) in shared.items():
-            taken, by_end = [p for each in flows[key] for p in paths[each]], found[frontend.name]
-            for source in sources:
-                if (access := self._through(frontend, source, taken)) != BLOCKED:
-                    by_end[source] = by_end[source].plus(access) if source in by_end else access
-        for name, by_end in found.items():
-            for client in dict.fromkeys(each.key for each in by_end):
-                accesses = [by_end.get(each, BLOCKED) for each in self.groups[client]]
-                self.table.put((client, name), _merged(accesses))
+            for frontend in of_service:
+                by_kind: dict[Hashable, list[End]] = defaultdict(list)
+                for client in self.clients_of(name, frontend):
+                    by_kind[frontend.kind_of(client, self.matrix)].append(client)
+                for clients in by_kind.values():
+                    probes.append(_SharedProbe(frontend, clients, _flows(frontend, clients[0])))
+        return probes
 
     def clients_of(self, name: str, frontend: Frontend) -> list[End]:
         """Return the outside for a NodePort, or else the workloads except the Service's own."""
         if frontend.is_node_port:
-            return [each for each in self._ends if each.region]
-        own = {"", *(end.name for each in self.frontends[name] for end in each.pods)}
-        return [each for each in self.lab.ends if each.name not in own]
+            return [end for end in self._ends if end.region]
+        excluded = {""}  # the pods that Podwire added
+        for sibling in self.frontends[name]:
+            excluded.update(end.name for end in sibling.pods)
+        return [end for end in self.lab.ends if end.name not in excluded]
 
-    def _through(self, frontend: Frontend, source: End, paths: Sequence[Path]) -> Access:
-        port = Ranges.span(frontend.number, frontend.number)
-        is_unknown = source.is_unknown or any(each.is_unknown for each in frontend.pods)
-        if is_unknown or port & SCTP_PORTS or any(each.is_unknown for each in paths):
+    def _through(self, frontend: Frontend, client: End, paths: Sequence[Path]) -> Access:
+        """Return a client's access to a frontend, given the paths of its shared probe."""
+        port = Ranges.single(frontend.number)
+        if _is_unknown(frontend, client, paths):
             return Access(unknown=port) if frontend.backends else BLOCKED
-        works = [is_served(each) for each in paths]
         if self._is_left_to_chance(frontend):
-            passages = (
-                (p, n) for e, n in frontend.backends if e for p in self.matrix.between(source, e)
-            )
-            works = [False, *(each.open.has(number) for each, number in passages)]
-        if not any(works) or (frontend.name == API_SERVER and self.lab.why_api_is_down):
+            # On another node, the client would have no endpoint.
+            successes = [False, *frontend.open_backends(client, self.matrix)]
+        else:
+            successes = [is_served(path) for path in paths]
+        if not any(successes) or (frontend.name == API_SERVER and self.lab.why_api_is_down):
             return BLOCKED
-        for_all = port if all(works) else NONE
-        is_undefined = frontend.is_node_port and self.lab.has_policies
+        for_all = port if all(successes) else NONE
+        return Access(
+            by_name=NONE if client in self.without_dns else for_all,
+            for_all=for_all,
+            for_some=port,
+            unknown=for_all if self.lab.is_dns_unknown and client.pod else NONE,
+            undefined=port if self._depends_on_plugin(frontend, client) else NONE,
+        )
+
+    def _depends_on_plugin(self, frontend: Frontend, client: End) -> bool:
+        """Return whether another network plugin may treat a client of a Service differently."""
+        if frontend.is_node_port and self.lab.has_policies:
+            return True
         for end, number in frontend.backends:
             if end is None:
                 # An ipBlock may see the Service's address or the endpoint's.
-                is_undefined |= any(each.is_block for each in source.egress.conditions)
+                if client.egress.has_blocks:
+                    return True
                 continue
-            for each in self.matrix.between(source, end):
-                is_undefined |= self._undefined(source, end, each.by_block).has(number)
-        unknown = for_all if self.lab.is_dns_unknown and source.pod else NONE
-        by_name = NONE if source in self.without_dns else for_all
-        return Access(by_name, for_all, port, unknown, port if is_undefined else NONE)
+            for passage in self.matrix.between(client, end):
+                if self._undefined(client, end, passage.by_block).has(number):
+                    return True
+        return False
 
     def _is_left_to_chance(self, frontend: Frontend) -> bool:
         """Return whether a client reaches a Service only if the scheduler puts it near a pod."""
-        if (
-            frontend.service["spec"].get("internalTrafficPolicy") != "Local"
-            or frontend.is_node_port
-        ):
+        is_local = frontend.service["spec"].get("internalTrafficPolicy") == "Local"
+        if not is_local or frontend.is_node_port or self.lab.has_placement:
             return False
-        served = {
-            self.lab.blueprint.api_node,
-            *(p.node for end in frontend.pods for p in end.locations),
-        }
-        return not self.lab.has_placement and not served.issuperset(self.lab.nodes)
+        served_nodes = {self.lab.blueprint.api_node}
+        for end in frontend.pods:
+            served_nodes.update(location.node for location in end.locations)
+        return not served_nodes.issuperset(self.lab.nodes)
+
+    # Causes
 
     async def cause(self, closed: Connection) -> str:
         """Explain why a connection is not open, by one of its ports and outside regions."""
-        region = next((each for each in self.table.regions if each & closed.addresses), NONE)
-        names, ports = (closed.source, closed.target), closed.numbers
-        source, target = (each if "/" in each.partition(" ")[0] else region for each in names)
-        if missing := next((e for e in (source, target) if not self._has_ends(e)), None):
-            return self.lab.why_absent(str(missing))
-        sources, targets = self.groups[source], self.groups.get(target, [])
-        number = next((e.declared & ports for e in targets if e.declared & ports), ports).first
-        pairs = (pair for s in sources for t in targets for pair in routes(s, t))
-        flows = [flow(start, format_ip(goal.address), number) for start, goal in pairs]
-        frontend = None
-        if isinstance(target, str) and not targets:
-            frontend = next((e for e in self.frontends[target] if e.number == number), None)
-            if frontend is None:
-                return f"{target} does not have this port"
-            flows = [each for end in sources for each in _flows(frontend, end)]
+        source, target = self._key(closed.source, closed), self._key(closed.target, closed)
+        for key in (source, target):
+            if key and key not in self.groups and key not in self.frontends:
+                return self.lab.why_absent(str(key))
+        if isinstance(target, str) and not self.groups.get(target):
+            return await self._why_not_served(source, target, closed.numbers.first)
+        return await self._why_not_direct(source, target, closed.numbers)
+
+    def _key(self, name: str, closed: Connection) -> Key:
+        """Return the table's key for one end of a connection; the outside is its first region."""
+        if without_addresses(name) != OUTSIDE:
+            return name
+        for region in self.table.regions:
+            if region & closed.addresses:
+                return region
+        return NONE
+
+    async def _why_not_direct(self, source: Key, target: Key, ports: Ranges) -> str:
+        targets = self.groups.get(target, [])
+        number = _example_port(ports, targets)
+        flows = []
+        for source_end in self.groups[source]:
+            for target_end in targets:
+                for start, goal in routes(source_end, target_end):
+                    flows.append(flow(start, format_ip(goal.address), number))
+        if cause := await self.why_failed(flows, None):
+            return cause
+        return "its pods have changed" if flows else f"{source} has only one running pod"
+
+    async def _why_not_served(self, source: Key, service: str, number: int) -> str:
+        frontend = self.frontend_at(service, number)
+        if frontend is None:
+            return f"{service} does not have this port"
+        flows = []
+        for client in self.groups[source]:
+            flows += _flows(frontend, client)
         if cause := await self.why_failed(flows, frontend):
             return cause
-        if frontend is None:
-            return "its pods have changed" if flows else f"{source} has only one running pod"
-        causes = (self.without_dns[each] for each in sources if each in self.without_dns)
-        return next(causes, f"the pods of {source} or of {target} have changed")
+        for client in self.groups[source]:
+            if client in self.without_dns:
+                return self.without_dns[client]
+        return f"the pods of {source} or of {service} have changed"
+
+    def frontend_at(self, service: str, number: int) -> Frontend | None:
+        """Return the frontend of a Service that has a port, or None."""
+        for frontend in self.frontends.get(service, ()):
+            if frontend.number == number:
+                return frontend
+        return None
 
     async def why_failed(self, flows: Sequence[Flow], frontend: Frontend | None) -> str:
         """Explain the first of some flows that fails; return "" if none does."""
-        evidence = self.lab.evidence
-        if frontend and frontend.name == API_SERVER and self.lab.why_api_is_down:
-            return self.lab.why_api_is_down
-        if frontend and (found := why_no_endpoints(frontend.service, evidence, frontend.port)):
-            return self.lab.reworded(found.cause)
+        if frontend:
+            if frontend.name == API_SERVER and self.lab.why_api_is_down:
+                return self.lab.why_api_is_down
+            if finding := why_no_endpoints(frontend.service, self.lab.evidence, frontend.port):
+                return self.lab.reworded(finding.cause)
+        has_succeeded = is_served if frontend else _has_arrived
         for paths in (await self.lab.walk(flows, lambda _: None)).values():
             for path in paths:
-                if not (is_served(path) if frontend else _has_arrived(path)):
+                if not has_succeeded(path):
                     return await self.lab.cause(path)
         return ""
 
-    def _has_ends(self, key: Key) -> bool:
-        return key in self.groups or key in self.frontends
+
+def _example_port(ports: Ranges, targets: Sequence[End]) -> int:
+    """Return one of the ports, preferably one that a target declares."""
+    for target in targets:
+        if declared := target.declared & ports:
+            return declared.first
+    return ports.first
+
+
+def _is_unknown(frontend: Frontend, client: End, paths: Sequence[Path]) -> bool:
+    """Return whether the probes cannot tell if a client reaches a frontend."""
+    if client.is_unknown or SCTP_PORTS.has(frontend.number):
+        return True
+    return any(end.is_unknown for end in frontend.pods) or any(path.is_unknown for path in paths)
 
 
 def _merged(accesses: Sequence[Access]) -> Access:
-    return functools.reduce(Access.merged, accesses) if accesses else BLOCKED
+    if not accesses:
+        return BLOCKED
+    return functools.reduce(Access.merged, accesses)
 
 
 def _flows(frontend: Frontend, source: End) -> list[Flow]:
-    return [] if SCTP_PORTS.has(frontend.number) else frontend.flows(source)
+    """Return the connections that test a frontend; none for SCTP, which cannot be sent."""
+    if SCTP_PORTS.has(frontend.number):
+        return []
+    return frontend.flows(source)
 
 
 def _has_arrived(path: Path) -> bool:
@@ -224,6 +340,7 @@ def is_served(path: Path) -> bool:
 
 
 def _result(probe: Probe, path: Path) -> Result:
+    """Return where a probe ended, by the machine and the chain that dropped it."""
     if _has_arrived(path):
         return "arrived"
     machine, *words = path.drop.split(" ")

@@ -1,5 +1,16 @@
 """Turns the user's validated objects into a running cluster.
 
-``plan`` is pure.  It finds the ``workloads`` and cluster ``dns``, chooses ``nodes`` and
-``addresses``, and replaces containers with ``stand_ins``.  ``install`` creates the planned objects.
+The cluster should look like the real one to a packet: the same nodes, addresses, labels and
+policies.  What the input does not say is assumed, and a note tells the user so.  The user's images
+never run; each container is replaced with a stand-in that listens on its ports.
+
+``plan`` is the pure entry point, and returns a ``Blueprint``.  It uses these modules:
+
+* ``workloads`` finds the workloads, and ``dns`` finds or adds cluster DNS.
+* ``nodes`` chooses the nodes, and ``address_plan`` the address ranges, with the arithmetic of
+  ``addresses``.  ``cluster_file`` writes both into a cluster file.
+* ``stand_ins`` replaces the containers, ``controllers`` builds the objects that keep the pods
+  running, and ``objects`` copies everything else.
+
+``install`` then creates the planned objects in a running cluster.
 """

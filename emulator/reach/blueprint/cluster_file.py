@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
-from podwire.emulator.cluster.spec.fields import TOP, Fields
+from podwire.emulator.cluster.spec.fields import Fields
 from podwire.emulator.cluster.spec.kubelet_settings import MAX_PODS
 from podwire.emulator.cluster.spec.plan import API_PORT
-from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.client.meta import ip_of_version, key_of, service_key_of
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.client.meta import key_of, service_key_of
 from podwire.emulator.net.addr import Prefix, format_ip
-from podwire.emulator.reach.blueprint import addresses
-from podwire.emulator.reach.blueprint.addresses import (
-    Space,
-    clusters,
-    cover,
-    named_in,
-    range_in,
-    widened,
+from podwire.emulator.reach.blueprint.address_plan import (
+    API_SERVICE,
+    OTHER_MACHINES,
+    AddressPlanner,
+    ClusterRanges,
+    api_service,
 )
+from podwire.emulator.reach.blueprint.addresses import Space, cover, limits_of, named_in
 from podwire.emulator.reach.blueprint.nodes import ADDED_TAINT, HOSTNAME, Node
 
 if TYPE_CHECKING:
@@ -29,205 +29,187 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.inputs.model import Inputs
 
-API_SERVICE: Final = "default/kubernetes"
 ROLE_LABELS: Final = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
-# The gateway, etcd, the API server and the client.
-_OTHER_MACHINES: Final = 4
-
-
-class Ranges(NamedTuple):
-    """The first of ``subnets`` has the added machines, and the first of ``pods`` is podCIDR."""
-
-    subnets: list[Prefix]
-    services: Prefix
-    pods: list[Prefix]
-
-
-def cluster_ip(service: Object) -> int | None:
-    """Return the IPv4 ClusterIP that a Service has in the input."""
-    spec = service["spec"]
-    return ip_of_version([spec.get("clusterIP") or "", *items(spec, "clusterIPs")], 4)
+_DEFAULT_NODE_PORTS: Final = (30000, 32767)
+_LOWEST_NODE_PORT: Final = 1024
 
 
 @dataclass
 class ClusterFileBuilder:
-    """The input's machines and addresses, and the user's cluster ``file``, whose fields win."""
+    """Writes a cluster file for the input's machines and addresses.
+
+    ``write`` also gives each of the ``nodes`` an address, may add one for the API server, sets
+    ``api_node``, and adds to ``notes`` what it assumes.
+    """
 
     inputs: Inputs
+    # The user's cluster file, whose fields win.
     file: Mapping[str, Any]
     nodes: list[Node]
+    # The addresses that pods keep, and the number of all pods.
     pod_ips: Collection[int]
     pod_count: int
     notes: list[str]
     api_node: str = field(init=False, default="")
 
-    def section(self, name: str) -> Fields:
+    @property
+    def is_pinning(self) -> bool:
+        """Whether the pod network can give pods their addresses."""
+        return self._section("network").text("type", networks.PINNING) == networks.PINNING
+
+    def _section(self, name: str) -> Fields:
         """Return a mapping of the user's file."""
         return Fields(self.file.get(name, {}), name)
 
     def write(
         self, policies: Sequence[Object], pools: Sequence[Prefix]
-    ) -> tuple[dict[str, Any], Ranges]:
-        """Give every machine an address; return the file without the pod network's own fields."""
-        api_ip, api_port = self._api_server()
-        outside = [self.inputs.of_kind(kind) for kind in ("Service", "Endpoints", "EndpointSlice")]
-        known = [each.ip for each in self.nodes if each.ip]
-        taken = {*known, *self.pod_ips, *(each.network for each in named_in([outside, self.file]))}
+    ) -> tuple[dict[str, Any], ClusterRanges]:
+        """Return the cluster file without the pod network's own fields, and its address ranges."""
+        api_ip, api_port = self._api_address(), self._api_port()
+        taken = self._taken_addresses()
         space = Space(policies, map(Prefix.single, taken))
-        ranges = self._ranges(space, pools, known, api_ip)
-        subnet = ranges.subnets[0]
-        free = space.hosts(subnet, taken, _OTHER_MACHINES + len(self.nodes) - len(known) + 1)
-        gateway, etcd, client = (format_ip(next(free)) for _ in range(3))
-        masters = [
-            each for each in self.nodes if each.labels.keys() & ROLE_LABELS and each.serves is None
-        ]
-        api_node = next((each for each in self.nodes if api_ip and each.ip == api_ip), None)
-        if (api_node := api_node or (masters[0] if masters and not api_ip else None)) is None:
-            is_near = any(api_ip in each for each in ranges.subnets)
-            name = "podwire-control-plane"
-            api_node = Node(name, api_ip if is_near else None, entry={"taints": [ADDED_TAINT]})
-            self.nodes.append(api_node)
+        planner = AddressPlanner(
+            self.inputs, self.file, self.nodes, self.pod_ips, self.pod_count, self.notes
+        )
+        ranges = planner.choose(space, pools, api_ip, is_pinning=self.is_pinning)
+
+        main_subnet = ranges.subnets[0]
+        without_address = [node for node in self.nodes if not node.ip]
+        free = space.hosts(main_subnet, taken, count=OTHER_MACHINES + len(without_address) + 1)
+        gateway, etcd, client = map(format_ip, itertools.islice(free, 3))
+        api_node = self._find_api_node(api_ip) or self._add_api_node(api_ip, ranges)
         for node in (api_node, *self.nodes):
             node.ip = node.ip or next(free)
-        self.api_node, api = api_node.machine, format_ip(api_ip or api_node.ip or 0)
-        if not api_ip:
-            self.notes.append(f"The API server is assumed at {api}:{api_port}.")
-        elif api_ip != api_node.ip:
-            source = format_ip(api_node.ip or 0)
-            self.notes.append(
-                f"The API server is outside the node network; its calls come from {source}."
-            )
-        whole = cover([ip for each in ranges.subnets for ip in (each.network, each.broadcast)])
-        node_network: Object = {"cidr": str(whole), "gateway": gateway, "firstClient": client}
+        self.api_node = api_node.machine
+        api_address = self._noted_api_address(api_ip, api_port, api_node)
+
+        node_cidr = cover(limits_of(ranges.subnets))
+        node_network: Object = {"cidr": str(node_cidr), "gateway": gateway, "firstClient": client}
         file: dict[str, Any] = {"clients": 1, "controlTraffic": "host"}
-        if ranges.pods[1:] or any(map(whole.overlaps, (*ranges.pods, ranges.services))):
+        if len(ranges.pods) > 1 or any(map(node_cidr.overlaps, (*ranges.pods, ranges.services))):
             node_network["shared"] = True
             file["loadBalancerPool"] = "none"
         file |= {
             "nodeNetwork": node_network,
             "serviceCIDR": str(ranges.services),
-            "controlPlane": {"ip": api, "port": api_port},
+            "controlPlane": {"ip": api_address, "port": api_port},
             "etcd": {"ip": etcd},
             "kubelet": {"maxPods": MAX_PODS},
             "network": {"type": networks.PINNING, "podCIDR": str(ranges.pods[0])},
-            **self._node_ports(),
+            "nodePortRange": self._node_port_range(),
         }
-        for key, value in self.file.items():
-            is_merged = isinstance(file.get(key), dict) and isinstance(value, dict)
-            file[key] = file[key] | value if is_merged else value
-        file["dns"] = False  # it is among the objects
-        gateways = {each: next(space.hosts(each, taken, 1)) for each in ranges.subnets}
-        file["nodes"] = [_entry(each, gateways, subnet) for each in self.nodes]
+        _override(file, self.file)
+        file["dns"] = False  # cluster DNS is among the objects
+        gateways = {subnet: next(space.hosts(subnet, taken, count=1)) for subnet in ranges.subnets}
+        file["nodes"] = [_node_entry(node, gateways, main_subnet) for node in self.nodes]
         return file, ranges
 
-    def _api_server(self) -> tuple[int | None, int]:
-        """Return the address and port behind the Service ``kubernetes``."""
-        slices = [
-            e for e in self.inputs.of_kind("EndpointSlice") if service_key_of(e) == API_SERVICE
-        ]
-        endpoints = [e for e in self.inputs.of_kind("Endpoints") if key_of(e) == API_SERVICE]
-        subsets = [subset for each in endpoints for subset in items(each, "subsets")]
-        ports = [port.get("port") for each in (*slices, *subsets) for port in items(each, "ports")]
-        ports += (each.get("targetPort") for each in items(self._api_service(), "spec", "ports"))
-        port = next((each for each in ports if isinstance(each, int)), API_PORT)
-        listed = named_in([[items(each, "endpoints") for each in slices], subsets])
-        own = {each.ip for each in self.nodes}
-        found = sorted((each.network for each in listed), key=lambda ip: ip not in own)
-        if found[1:]:
-            self.notes.append(f"Of the API server's addresses, only {format_ip(found[0])} is used.")
-        return self.section("controlPlane").ip("ip", 0) or next(iter(found), None), port
+    def _taken_addresses(self) -> set[int]:
+        """Return the addresses that nodes, pods, Services, endpoints or the user's file have."""
+        taken = {node.ip for node in self.nodes if node.ip}
+        taken.update(self.pod_ips)
+        objects = [self.inputs.of_kind(kind) for kind in ("Service", "Endpoints", "EndpointSlice")]
+        taken.update(prefix.network for prefix in named_in([objects, self.file]))
+        return taken
 
-    def _api_service(self) -> Object | None:
-        return next((e for e in self.inputs.of_kind("Service") if key_of(e) == API_SERVICE), None)
+    # The API server
 
-    def _ranges(
-        self, space: Space, pools: Sequence[Prefix], known: list[int], api_ip: int | None
-    ) -> Ranges:
-        """Return the ranges; those that are known are found first, and assumed ones avoid them."""
-        pods = range_in(self.section("network"), "podCIDR")
-        pods += [each for each in pools if not any(map(each.overlaps, pods))]
-        sites = {ip >> 24 for ip in known} or {10}
-        near = [*known, *([api_ip] if api_ip and api_ip >> 24 in sites else [])]
-        machines = [*map(Prefix.single, near)]
-        blocks = named_in(
-            [
-                dig(each, "spec", "podCIDRs") or dig(each, "spec", "podCIDR")
-                for each in self.inputs.of_kind("Node")
-            ]
-        )
-        services = self._service_range(
-            [*pods, *blocks, *machines, *map(Prefix.single, self.pod_ips)]
-        )
-        ends = (ip for each in blocks for ip in (each.network, each.broadcast))
-        rest = {ip for ip in (*self.pod_ips, *ends) if not any(ip in each for each in pods)}
-        found = sorted(clusters(rest, [*services, *pods]), key=lambda each: -each.size)
-        # The real range may be no larger, and new pods must stay in it.
-        size = max(256, 2 * self.pod_count) if self.is_pinning else 1 << 16
-        while found:
-            prefix = found.pop(0)
-            pods.append(widened(prefix, size, [*services, *pods, *found, *machines]))
-        subnets = range_in(self.section("nodeNetwork"), "cidr")
-        # A machine cannot have the first or last address of its subnet.
-        around = {ip + step for ip in near for step in (-1, 0, 1)}
-        for each in [] if subnets else clusters(around):
-            crowd = sum(ip in each for ip in self.pod_ips) + len(self.nodes)
-            roomy = widened(
-                widened(each, 2 * (crowd + _OTHER_MACHINES + 4), ()), 256, [*services, *pods]
+    def _api_endpoints(self) -> tuple[list[Object], list[Object]]:
+        """Return the EndpointSlices of the Service ``kubernetes``, and its Endpoints' subsets."""
+        slices = []
+        for obj in self.inputs.of_kind("EndpointSlice"):
+            if service_key_of(obj) == API_SERVICE:
+                slices.append(obj)
+        subsets = []
+        for obj in self.inputs.of_kind("Endpoints"):
+            if key_of(obj) == API_SERVICE:
+                subsets += items(obj, "subsets")
+        return slices, subsets
+
+    def _api_port(self) -> int:
+        """Return the port behind the Service ``kubernetes``."""
+        slices, subsets = self._api_endpoints()
+        for obj in (*slices, *subsets):
+            for port in items(obj, "ports"):
+                if isinstance(number := port.get("port"), int):
+                    return number
+        for port in items(api_service(self.inputs), "spec", "ports"):
+            if isinstance(number := port.get("targetPort"), int):
+                return number
+        return API_PORT
+
+    def _api_address(self) -> int | None:
+        """Return the address behind the Service ``kubernetes``, preferably that of a node."""
+        slices, subsets = self._api_endpoints()
+        endpoints = [items(obj, "endpoints") for obj in slices]
+        addresses = [prefix.network for prefix in named_in([endpoints, subsets])]
+        node_ips = {node.ip for node in self.nodes}
+        addresses.sort(key=lambda ip: ip not in node_ips)
+        if len(addresses) > 1:
+            used = format_ip(addresses[0])
+            self.notes.append(f"Of the API server's addresses, only {used} is used.")
+        if configured := self._section("controlPlane").ip("ip", 0):
+            return configured
+        return addresses[0] if addresses else None
+
+    def _find_api_node(self, api_ip: int | None) -> Node | None:
+        """Return the node with the API server's address, or without one a control plane node."""
+        for node in self.nodes:
+            if api_ip:
+                if node.ip == api_ip:
+                    return node
+            elif not node.is_assumed and node.labels.keys() & ROLE_LABELS:
+                return node
+        return None
+
+    def _add_api_node(self, api_ip: int | None, ranges: ClusterRanges) -> Node:
+        """Add a node for the API server, whose taint keeps the user's pods away."""
+        node = Node("podwire-control-plane", entry={"taints": [ADDED_TAINT]})
+        if any(api_ip in subnet for subnet in ranges.subnets):
+            node.ip = api_ip
+        self.nodes.append(node)
+        return node
+
+    def _noted_api_address(self, api_ip: int | None, port: int, api_node: Node) -> str:
+        """Return the API server's address, and add a note unless it is a node's in the input."""
+        node_address = format_ip(api_node.ip or 0)
+        if not api_ip:
+            self.notes.append(f"The API server is assumed at {node_address}:{port}.")
+            return node_address
+        if api_ip != api_node.ip:
+            self.notes.append(
+                f"The API server is outside the node network; its calls come from {node_address}."
             )
-            subnets.append(roomy)
-        space.used += (*pods, *services, *subnets)
-        for what, given, octet, length in (
-            ("Nodes", subnets, addresses.NODES_OCTET, 22),
-            ("Services", services, addresses.SERVICES_OCTET, 16),
-            ("Pods", pods, addresses.PODS_OCTET, 16),
-        ):
-            if not given:
-                given.append(space.assume(octet, length, for_pods=given is pods))
-                self.notes.append(f"{what} are assumed to have addresses in {given[0]}.")
-        return Ranges(subnets, services[0], pods)
+        return format_ip(api_ip)
 
-    @property
-    def is_pinning(self) -> bool:
-        """Whether the pod network can give pods their addresses."""
-        return self.section("network").text("type", networks.PINNING) == networks.PINNING
-
-    def _service_range(self, avoid: Sequence[Prefix]) -> list[Prefix]:
-        if given := range_in(Fields(dict(self.file), TOP), "serviceCIDR"):
-            return given
-        services = self.inputs.of_kind("Service")
-        declared = named_in(
-            [dig(each, "spec", "cidrs") for each in self.inputs.of_kind("ServiceCIDR")]
-        )
-        ips = [*filter(None, map(cluster_ip, services))]
-        ips += (ip for each in declared for ip in (each.network + 1, each.broadcast - 1))
-        if not ips:
-            return []
-        found = cover([ip + step for ip in ips for step in (-1, 1)], 28)
-        first = cluster_ip(self._api_service() or {"spec": {}})
-        if first is None and not declared:
-            return [widened(found, 1 << 16, avoid)]
-        # The Service of the API server has the first address, so the range can only grow upward.
-        size = max(256, 4 * len(services))
-        found = widened(found, size, [*avoid, Prefix.single(found.network - 1)])
-        if first not in (None, found.network + 1):
-            self.notes.append(f"The Service kubernetes has the first address of {found}.")
-        return [found]
-
-    def _node_ports(self) -> dict[str, str]:
-        specs = [each["spec"] for each in self.inputs.of_kind("Service")]
-        ports = [port.get("nodePort") for each in specs for port in items(each, "ports")]
-        ports += (30000, 32767, *(each.get("healthCheckNodePort") for each in specs))
-        return {
-            "nodePortRange": f"{max(1024, min(filter(None, ports)))}-{max(filter(None, ports))}"
-        }
+    def _node_port_range(self) -> str:
+        """Return the default range of NodePorts, widened to those that the Services have."""
+        numbers = list(_DEFAULT_NODE_PORTS)
+        for service in self.inputs.of_kind("Service"):
+            numbers.append(service["spec"].get("healthCheckNodePort"))
+            numbers += [port.get("nodePort") for port in items(service, "spec", "ports")]
+        numbers = list(filter(None, numbers))
+        return f"{max(_LOWEST_NODE_PORT, min(numbers))}-{max(numbers)}"
 
 
-def _entry(node: Node, gateways: Mapping[Prefix, int], first: Prefix) -> dict[str, Any]:
-    subnet = next((each for each in gateways if node.ip in each), first)
-    place = {"ip": f"{format_ip(node.ip or 0)}/{subnet.length}"}
-    if subnet != first and "ip" not in node.entry:
-        place["gateway"] = format_ip(gateways[subnet])
+def _override(file: dict[str, Any], users_file: Mapping[str, Any]) -> None:
+    """Set the user's fields; a mapping that both files have is merged."""
+    for key, value in users_file.items():
+        if isinstance(file.get(key), dict) and isinstance(value, dict):
+            file[key] = file[key] | value
+        else:
+            file[key] = value
+
+
+def _node_entry(node: Node, gateways: Mapping[Prefix, int], main_subnet: Prefix) -> dict[str, Any]:
+    """Return a node's entry in the cluster file; ``gateways`` are those of all subnets."""
+    containing = [subnet for subnet in gateways if node.ip in subnet]
+    subnet = containing[0] if containing else main_subnet
+    addressing = {"ip": f"{format_ip(node.ip or 0)}/{subnet.length}"}
+    if subnet != main_subnet and "ip" not in node.entry:
+        addressing["gateway"] = format_ip(gateways[subnet])
     labels = node.labels
+    # A renamed node keeps its name as a label, unless it was renamed for being too long.
     if node.machine != node.name and len(node.name) <= len(node.machine):
         labels = {HOSTNAME: node.name, **labels}
-    return {**place, **node.entry, "name": node.machine, "labels": labels}
+    return {**addressing, **node.entry, "name": node.machine, "labels": labels}

@@ -27,6 +27,8 @@ _USUAL: Final = {
     "openshift-dns/dns-default": ({"dns.operator.openshift.io/daemonset-dns": "default"}, 5353),
 }
 _CONFIG_MAP: Final = "podwire-dns"
+# The first zone of the plugin ``kubernetes`` in a Corefile.
+_ZONE: Final = re.compile(r"^\s*kubernetes +([a-z0-9][-a-z0-9.]*[a-z0-9])", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -39,22 +41,24 @@ class Dns:
 
     def port_in(self, namespace: str, template: Object) -> int:
         """Return the port at which a pod must answer queries; 0 if it is no DNS pod."""
-        selector = self.service["spec"].get("selector")
-        if namespace != namespace_of(self.service) or not service_selects(
-            selector, labels_of(template)
-        ):
+        if namespace != namespace_of(self.service):
             return 0
-        target = _target(self.service)
-        declared = (
-            e for each in items(template, "spec", "containers") for e in items(each, "ports")
-        )
-        named = (each["containerPort"] for each in declared if each.get("name") == target)
-        return target if isinstance(target, int) else next(named, 0)
+        if not service_selects(self.service["spec"].get("selector"), labels_of(template)):
+            return 0
+        target = _target_port(self.service)
+        if isinstance(target, int):
+            return target
+        for container in items(template, "spec", "containers"):
+            for port in items(container, "ports"):
+                if port.get("name") == target:
+                    return int(port["containerPort"])
+        return 0
 
     def serve(self, spec: Object, container: Object, port: int) -> None:
-        """Make a stand-in container a CoreDNS."""
+        """Turn a stand-in container of a pod's ``spec`` into a CoreDNS that listens on a port."""
         usual = _installed("Deployment")["spec"]["template"]["spec"]
-        container |= {key: usual["containers"][0][key] for key in ("image", "args", "volumeMounts")}
+        for key in ("image", "args", "volumeMounts"):
+            container[key] = usual["containers"][0][key]
         container["env"] = [{"name": "DNS_PORT", "value": str(port)}]
         container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1}
         spec["volumes"] = [
@@ -80,59 +84,92 @@ def find_dns(
     services: Sequence[Object], workloads: Sequence[Workload], config_maps: Sequence[Object]
 ) -> Dns:
     """Return cluster DNS; its Service is one of ``services`` if the input has it."""
-    corefiles = "\n".join(dig(each, "data", "Corefile") or "" for each in config_maps)
-    named = re.search(r"^\s*kubernetes +([a-z0-9][-a-z0-9.]*[a-z0-9])", corefiles, re.MULTILINE)
-    domain = named[1] if named and not named[1].endswith(".arpa") else DOMAIN
-    given = sorted(filter(_is_cluster_dns, services), key=lambda each: key_of(each) not in _USUAL)
-    candidates = given[:1] or [_service(key, *each) for key, each in _USUAL.items()]
-    for dns in (Dns(service, domain) for service in candidates):
-        if any(dns.port_in(e.namespace, template) for e in workloads for template in e.templates):
+    domain = _domain(config_maps)
+    given = list(filter(_is_cluster_dns, services))
+    if given:
+        candidates = [min(given, key=lambda service: key_of(service) not in _USUAL)]
+    else:
+        # The input may have the pods of a distribution's DNS without their Service.
+        candidates = [_service(key, selector, port) for key, (selector, port) in _USUAL.items()]
+    for service in candidates:
+        dns = Dns(service, domain)
+        if _has_pods(dns, workloads):
             return dns
-    service = candidates[0]
-    namespace, target = namespace_of(service), _target(service)
-    source = _installed("Deployment")
-    template, labels = source["spec"]["template"], service["spec"]["selector"]
-    source["spec"]["selector"], template["metadata"] = {"matchLabels": labels}, {"labels": labels}
+    return Dns(candidates[0], domain, added=_added_workload(candidates[0], workloads))
+
+
+def _domain(config_maps: Sequence[Object]) -> str:
+    """Return the cluster's domain according to the input's Corefiles, or else the default."""
+    corefiles = "\n".join(dig(obj, "data", "Corefile") or "" for obj in config_maps)
+    zone = _ZONE.search(corefiles)
+    if zone and not zone[1].endswith(".arpa"):
+        return zone[1]
+    return DOMAIN
+
+
+def _has_pods(dns: Dns, workloads: Sequence[Workload]) -> bool:
+    for workload in workloads:
+        for template in workload.templates:
+            if dns.port_in(workload.namespace, template):
+                return True
+    return False
+
+
+def _added_workload(service: Object, workloads: Sequence[Workload]) -> Workload:
+    """Return a Deployment of CoreDNS whose pods fit a Service's selector and target port."""
+    deployment = _installed("Deployment")
+    labels = service["spec"]["selector"]
+    deployment["spec"]["selector"] = {"matchLabels": labels}
+    template = deployment["spec"]["template"]
+    template["metadata"] = {"labels": labels}
     template["spec"]["tolerations"] = [{"operator": "Exists", "effect": "NoSchedule"}]
     del template["spec"]["nodeSelector"]
-    for port in template["spec"]["containers"][0]["ports"][:2]:
-        port["containerPort"] = (
-            target if isinstance(target, int) else _USUAL.get(key_of(service), ({}, PORT))[1]
-        )
+
+    target = _target_port(service)
+    _, usual_port = _USUAL.get(key_of(service), ({}, PORT))
+    for port in _dns_ports(template["spec"]["containers"][0]):
+        port["containerPort"] = target if isinstance(target, int) else usual_port
         if isinstance(target, str) and port["protocol"] == "UDP":
             port["name"] = target
-    is_taken = any((each.namespace, each.name) == (namespace, "coredns") for each in workloads)
-    name = _CONFIG_MAP if is_taken else "coredns"
-    return Dns(service, domain, Workload(namespace, "Deployment", name, "cluster DNS", source))
+
+    namespace = namespace_of(service)
+    taken_names = {workload.name for workload in workloads if workload.namespace == namespace}
+    name = _CONFIG_MAP if "coredns" in taken_names else "coredns"
+    return Workload(namespace, "Deployment", name, origin="cluster DNS", source=deployment)
 
 
 def _is_cluster_dns(service: Object) -> bool:
-    is_named = namespace_of(service) == coredns.NAMESPACE and (
-        "coredns" in name_of(service) or labels_of(service).get("k8s-app") == "kube-dns"
-    )
+    """Return whether a Service has a name of cluster DNS, a selector, an address and port 53."""
+    is_named = key_of(service) in _USUAL
+    if namespace_of(service) == coredns.NAMESPACE:
+        has_label = labels_of(service).get("k8s-app") == "kube-dns"
+        is_named = is_named or has_label or "coredns" in name_of(service)
     is_usable = service["spec"].get("selector") and service["spec"].get("clusterIP") != "None"
-    return bool((is_named or key_of(service) in _USUAL) and is_usable and _target(service))
+    return bool(is_named and is_usable and _target_port(service))
 
 
-def _target(service: Object) -> int | str:
+def _target_port(service: Object) -> int | str:
     """Return the target port of a Service's UDP port 53; 0 without one."""
-    ports = (
-        e
-        for e in items(service, "spec", "ports")
-        if (e["port"], e.get("protocol")) == (PORT, "UDP")
-    )
-    return next((each.get("targetPort") or PORT for each in ports), 0)
+    for port in items(service, "spec", "ports"):
+        if port["port"] == PORT and port.get("protocol") == "UDP":
+            return port.get("targetPort") or PORT
+    return 0
 
 
-def _service(key: str, selector: Mapping[str, str], target: int) -> Object:
+def _service(key: str, selector: Mapping[str, str], target_port: int) -> Object:
+    """Return a Service of cluster DNS; ``key`` is its NAMESPACE/NAME."""
     namespace, name = key.split("/")
-    ports = [each | {"targetPort": target} for each in _installed("Service")["spec"]["ports"][:2]]
+    usual = _installed("Service")
+    ports = [port | {"targetPort": target_port} for port in _dns_ports(usual["spec"])]
     metadata = {"name": name, "namespace": namespace, "labels": dict(selector)}
-    return _installed("Service") | {
-        "metadata": metadata,
-        "spec": {"selector": dict(selector), "ports": ports},
-    }
+    return usual | {"metadata": metadata, "spec": {"selector": dict(selector), "ports": ports}}
+
+
+def _dns_ports(owner: Object) -> list[Object]:
+    """Return the ports for UDP and TCP of the usual container or Service, without metrics."""
+    return items(owner, "ports")[:2]
 
 
 def _installed(kind: str) -> Object:
-    return next(each.obj for each in coredns.installed("") if each.obj["kind"] == kind)
+    """Return a new copy of one of the objects with which Podwire installs CoreDNS."""
+    return next(entry.obj for entry in coredns.installed("") if entry.obj["kind"] == kind)

@@ -52,16 +52,7 @@ async def install(blueprint: Blueprint, api: RestClient, progress: Callable[[str
     for stage in blueprint.stages:
         for start in range(0, len(stage), MAX_BATCH):
             batch = stage[start : start + MAX_BATCH]
-            await kinds.kind("pods")  # loads the API's kinds once, not for each request
-            results = await asyncio.gather(
-                *(_create(kinds, e) for e in batch), return_exceptions=True
-            )
-            for obj, error in zip(batch, results, strict=True):
-                if isinstance(error, ApiError | UsageError):
-                    origin = blueprint.origins.get(identity(obj), "the input")
-                    raise UsageError(f"{origin}: {obj['kind']} {name_of(obj)}: {error}") from None
-                if error is not None:
-                    raise error
+            await _create_batch(kinds, batch, blueprint)
             done += len(batch)
             progress(f"created {done} of {counted(total, 'object')}")
         # Controllers must find the input's pods, and nodes save work if pods precede the rest.
@@ -69,24 +60,41 @@ async def install(blueprint: Blueprint, api: RestClient, progress: Callable[[str
             await settle(api, quiet_s=POLL_S)
     progress("waiting for pods")
     pods = await settle(api, blueprint.workloads)
-    for key in sorted(blueprint.workloads.keys() - _workloads(pods)):
-        events = (await api.list(EVENTS, key[0], field_selector="reason=FailedCreate")).items
-        why = next((f": {each['message']}" for each in events), "")
-        raise UsageError(f"{blueprint.workloads[key]}: {key[1]} gets no pod{why}")
+    if without_pod := blueprint.workloads.keys() - _workloads(pods):
+        namespace, label = min(without_pod)
+        message = f"{blueprint.workloads[namespace, label]}: {label} gets no pod"
+        events = (await api.list(EVENTS, namespace, field_selector="reason=FailedCreate")).items
+        if events:
+            message += f": {events[0]['message']}"
+        raise UsageError(message)
+
+
+async def _create_batch(kinds: Objects, batch: Sequence[Object], blueprint: Blueprint) -> None:
+    """Create objects concurrently; raises UsageError with the origin of the first rejected one."""
+    await kinds.kind("pods")  # loads the API's kinds once, not for each request
+    requests = [_create(kinds, obj) for obj in batch]
+    errors = await asyncio.gather(*requests, return_exceptions=True)
+    for obj, error in zip(batch, errors, strict=True):
+        if isinstance(error, ApiError | UsageError):
+            origin = blueprint.origins.get(identity(obj), "the input")
+            raise UsageError(f"{origin}: {obj['kind']} {name_of(obj)}: {error}") from None
+        if error is not None:
+            raise error
 
 
 async def _create(kinds: Objects, obj: Object) -> None:
+    """Create an object with its status, or update one that every cluster has."""
     resource, api = (await kinds.kind_of(obj)).resource, kinds.client
-    place = resource, namespace_of(obj), name_of(obj)
+    namespace, name = namespace_of(obj), name_of(obj)
     try:
         await api.create(resource, obj)
     except ApiError as error:
         # Every cluster has some namespaces, service accounts and tiers.
         if not error.is_already_exists or "template" in obj.get("spec", {}):
             raise
-        await api.patch(*place, obj)
+        await api.patch(resource, namespace, name, obj)
     if "status" in obj:
-        await api.patch(*place, {"status": obj["status"]}, subresource="status")
+        await api.patch(resource, namespace, name, {"status": obj["status"]}, subresource="status")
 
 
 async def settle(
@@ -98,32 +106,45 @@ async def settle(
     that must have a pod, as in ``Blueprint``.  Raises PodwireError if the changes do not stop.
     """
     now = asyncio.get_running_loop().time
-    began = changed = now()
-    last: object = None
+    started_at = changed_at = now()
+    last_versions = None
     while True:
-        pods, slices, nodes = [(await api.list(e)).items for e in (PODS, ENDPOINTSLICES, NODES)]
-        if (versions := [resource_version(each) for each in (*pods, *slices)]) != last:
-            last, changed = versions, now()
-        failed = {name_of(each) for each in nodes if not is_true(each, "Ready")}
-        waiting = [each for each in pods if not _is_final(each, failed)]
+        pods = (await api.list(PODS)).items
+        slices = (await api.list(ENDPOINTSLICES)).items
+        nodes = (await api.list(NODES)).items
+        versions = list(map(resource_version, (*pods, *slices)))
+        if versions != last_versions:
+            last_versions, changed_at = versions, now()
+        failed_nodes = {name_of(node) for node in nodes if not is_true(node, "Ready")}
+        waiting = [pod for pod in pods if not _is_final(pod, failed_nodes)]
         is_complete = not waiting and _workloads(pods).issuperset(workloads)
-        if now() - changed >= (quiet_s if is_complete else STUCK_S):
+        if now() - changed_at >= (quiet_s if is_complete else STUCK_S):
             return pods
-        if now() - began > MAX_WAIT_S:
-            which = "".join(f": pod {key_of(each)} is not ready" for each in waiting[:1])
-            raise PodwireError(f"the cluster did not settle within {MAX_WAIT_S:g} s{which}")
-        # The longer it takes, the more pods there are to list.
-        await asyncio.sleep(max(POLL_S, (now() - began) / 4) if not is_complete else quiet_s)
+        if now() - started_at > MAX_WAIT_S:
+            message = f"the cluster did not settle within {MAX_WAIT_S:g} s"
+            if waiting:
+                message += f": pod {key_of(waiting[0])} is not ready"
+            raise PodwireError(message)
+        if is_complete:
+            await asyncio.sleep(quiet_s)
+        else:
+            # The longer it takes, the more pods there are to list.
+            await asyncio.sleep(max(POLL_S, (now() - started_at) / 4))
 
 
 def why_not_ready(pod: Object) -> str:
     """Return the scheduler's or the kubelet's reason for a pod that is not ready."""
-    waiting = (dig(each, "state", "waiting") for each in items(pod, "status", "containerStatuses"))
-    reasons = filter(None, (*waiting, *items(pod, "status", "conditions")))
-    return str(next((each["message"] for each in reasons if each.get("message")), "unknown"))
+    for status in items(pod, "status", "containerStatuses"):
+        if message := dig(status, "state", "waiting", "message"):
+            return str(message)
+    for condition in items(pod, "status", "conditions"):
+        if message := dig(condition, "message"):
+            return str(message)
+    return "unknown"
 
 
 def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
+    """Return whether a pod is ready, or cannot become so."""
     if pod["spec"].get("nodeName") in failed_nodes:
         return True
     is_unschedulable = (condition_of(pod, "PodScheduled") or {}).get("status") == "False"
@@ -131,4 +152,5 @@ def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
 
 
 def _workloads(pods: Sequence[Object]) -> set[tuple[str, str]]:
+    """Return the namespace and the label, such as ``deployment/web``, of each pod's workload."""
     return {(namespace_of(pod), annotations_of(pod).get(WORKLOAD, "")) for pod in pods}

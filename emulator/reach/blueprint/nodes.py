@@ -1,9 +1,15 @@
-"""Chooses the nodes: those of the input, or assumed ones on which its pods fit; pure."""
+"""Chooses the nodes: those of the input, or assumed ones on which its pods fit; pure.
+
+Manifests rarely include Nodes, but their pods can require labels of nodes.  An assumed node then
+gets the labels that a pod asks for, unless that would exclude a pod for which it was labeled
+before.  In that case another node is added.  For example, two pods with the nodeSelectors
+``disk=ssd`` and ``gpu=yes`` can share a node, while ``disk=ssd`` and ``disk=hdd`` need two.
+"""
 
 from __future__ import annotations
 
 import hashlib
-import itertools
+import math
 import zlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -34,6 +40,9 @@ CLIENT: Final = "client-0"
 HOSTNAME: Final = "kubernetes.io/hostname"
 REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
+# The characters that a renamed node keeps before the checksum of its name.
+_KEPT_NAME_LENGTH: Final = 50
+# Keeps the user's pods off a node that was added for the API server.
 ADDED_TAINT: Final = {"key": "podwire.dev/added", "effect": "NoSchedule"}
 
 
@@ -49,11 +58,17 @@ class Node:
     serves: list[Object] | None = None
 
     @property
+    def is_assumed(self) -> bool:
+        """Whether its labels are assumed, and may be changed to fit pods."""
+        return self.serves is not None
+
+    @property
     def machine(self) -> str:
         """Its name in the cluster, where a few names are impossible."""
         if len(self.name) <= MAX_NODE_NAME and self.name not in (*ROLES, CLIENT):
             return self.name
-        return f"{self.name[:50].rstrip('.-')}-{zlib.crc32(self.name.encode()):x}"
+        start = self.name[:_KEPT_NAME_LENGTH].rstrip(".-")
+        return f"{start}-{zlib.crc32(self.name.encode()):x}"
 
     def as_object(self, more: Mapping[str, str] | None = None) -> Object:
         """Return the Node as the scheduler would see it with ``more`` labels."""
@@ -61,7 +76,7 @@ class Node:
         return {"metadata": {"name": self.name, "labels": labels}, "spec": self.entry}
 
     def fits(self, spec: Object, more: Mapping[str, str] | None = None) -> bool:
-        """Whether the node affinity of a pod allows the node, if that had ``more`` labels."""
+        """Return whether a pod's node affinity allows this node, if it had ``more`` labels."""
         return matches_node_affinity(spec, self.as_object(more))
 
 
@@ -72,24 +87,21 @@ def choose_nodes(
     if objects and "nodes" in file:
         raise UsageError("nodes: the input has Nodes; remove the field or the option")
     listed = node_entries(file.get("nodes", ASSUMED_NODES))
-    given = [*map(_of_input, objects)]
     if isinstance(file.get("nodes"), list):
-        given = [*itertools.starmap(_of_file, enumerate(listed))]
-    nodes = {each.name: each for each in given}
-    for template in (each for workload in workloads for each in workload.templates):
-        if name := template["spec"].get("nodeName") or ("" if given else _named(template["spec"])):
-            node = nodes.setdefault(name, Node(name, serves=[]))
-            node.ip = node.ip or ip_of_version([dig(template, "status", "hostIP") or ""], 4)
-            _adapt(node, template["spec"], 0)
-    is_dump = any(each.ip for each in nodes.values())
-    if not given and not is_dump:
-        count = max(len(listed), -(-sum(each.replicas for each in workloads) // PODS_PER_NODE))
-        while len(nodes) < (len(listed) if "nodes" in file else count):
-            node = _spare(nodes, file)
-            nodes[node.name] = node
-    for workload in () if given else workloads:
-        if not (spec := workload.templates[0]["spec"]).get("nodeName"):
-            _make_room(nodes, spec, 1 if is_dump else workload.replicas, file)
+        given = [_of_file(index, item) for index, item in enumerate(listed)]
+    else:
+        given = list(map(_of_input, objects))
+    nodes = {node.name: node for node in given}
+    _add_named_nodes(nodes, workloads, by_selector=not given)
+    if not given:
+        # The pods of a dump show the addresses of their nodes.
+        is_dump = any(node.ip for node in nodes.values())
+        if not is_dump:
+            _add_spare_nodes(nodes, workloads, len(listed), file)
+        for workload in workloads:
+            spec = workload.templates[0]["spec"]
+            if not spec.get("nodeName"):
+                _make_room(nodes, spec, 1 if is_dump else workload.replicas, file)
     if len(nodes) > MAX_NODES:
         raise UsageError(
             f"the input needs {len(nodes)} nodes, and at most {MAX_NODES} are supported; leave out "
@@ -98,106 +110,173 @@ def choose_nodes(
     return list(nodes.values())
 
 
+def _add_named_nodes(
+    nodes: dict[str, Node], workloads: Sequence[Workload], *, by_selector: bool
+) -> None:
+    """Add the nodes that pods name in ``nodeName``, and if ``by_selector`` also in selectors."""
+    for workload in workloads:
+        for template in workload.templates:
+            spec = template["spec"]
+            name = spec.get("nodeName")
+            if not name and by_selector:
+                name = _selected_name(spec)
+            if name:
+                node = nodes.setdefault(name, Node(name, serves=[]))
+                node.ip = node.ip or ip_of_version([dig(template, "status", "hostIP") or ""], 4)
+                _adapt(node, spec, variant=0)
+
+
+def _add_spare_nodes(
+    nodes: dict[str, Node], workloads: Sequence[Workload], count: int, file: Mapping[str, Any]
+) -> None:
+    """Add nodes until there are ``count``; more for many pods, unless the file sets the number."""
+    if "nodes" not in file:
+        pod_count = sum(workload.replicas for workload in workloads)
+        count = max(count, math.ceil(pod_count / PODS_PER_NODE))
+    while len(nodes) < count:
+        node = _spare(nodes, file)
+        nodes[node.name] = node
+
+
 def prefer_nodes(workloads: Sequence[Workload], nodes: Sequence[Node]) -> None:
-    """Choose nodes by each workload's name, so that other workloads do not change its placement."""
-    for workload in (each for each in workloads if not each.pods and each.kind != "DaemonSet"):
-        spec, key = workload.templates[0]["spec"], f"{workload.namespace}/{workload.label}"
-        if spec.get("nodeName") or any(PREFERRED in e for e in spec.get("affinity", {}).values()):
+    """Choose nodes by each workload's name, so that other workloads do not change its placement.
+
+    Otherwise the scheduler could move an unchanged workload between the two states of a diff.
+    """
+    for workload in workloads:
+        if workload.pods or workload.kind == "DaemonSet":
             continue
-        ranked = sorted(nodes, key=lambda e: hashlib.sha256(f"{key} {e.name}".encode()).digest())
-        usable = (
-            each.machine
-            for each in ranked
-            if each.entry.get("schedulable", True)
-            and not untolerated_taint(items(spec, "tolerations"), items(each.entry, "taints"))
-            and each.fits(spec)
-        )
-        workload.preferred = [*itertools.islice(usable, workload.replicas)]
+        spec = workload.templates[0]["spec"]
+        has_preference = any(PREFERRED in rules for rules in spec.get("affinity", {}).values())
+        if spec.get("nodeName") or has_preference:
+            continue
+        preferred: list[str] = []
+        for node in _ranked(nodes, f"{workload.namespace}/{workload.label}"):
+            if len(preferred) == workload.replicas:
+                break
+            if _can_run(node, spec):
+                preferred.append(node.machine)
+        workload.preferred = preferred
+
+
+def _ranked(nodes: Sequence[Node], key: str) -> list[Node]:
+    """Return the nodes in an order that depends only on the key (rendezvous hashing)."""
+    return sorted(nodes, key=lambda node: hashlib.sha256(f"{key} {node.name}".encode()).digest())
+
+
+def _can_run(node: Node, spec: Object) -> bool:
+    if not node.entry.get("schedulable", True):
+        return False
+    if untolerated_taint(items(spec, "tolerations"), items(node.entry, "taints")):
+        return False
+    return node.fits(spec)
 
 
 def _of_input(obj: Object) -> Node:
-    others = (each["address"] for each in items(obj, "status", "addresses"))
-    ip = ip_of_version(node_ips(obj) or others, 4)
+    """Convert a Node object; raises UsageError if it has only IPv6 addresses."""
+    all_addresses = (entry["address"] for entry in items(obj, "status", "addresses"))
+    ip = ip_of_version(node_ips(obj) or all_addresses, 4)
     if node_ips(obj) and ip is None:
         raise UsageError(f"Node {name_of(obj)} has only IPv6 addresses; only IPv4 can be checked")
-    # Every node is healthy here, and the control plane sets these taints again if it is not.
-    taints = [
-        {key: each[key] for key in ("key", "value", "effect") if each.get(key)}
-        for each in items(obj, "spec", "taints")
-        if not each["key"].startswith("node.kubernetes.io/")
-    ]
+    taints = []
+    for taint in items(obj, "spec", "taints"):
+        # Every node is healthy here, and the control plane sets these taints again if it is not.
+        if not taint["key"].startswith("node.kubernetes.io/"):
+            taints.append({key: taint[key] for key in ("key", "value", "effect") if taint.get(key)})
     entry = {"taints": taints, "schedulable": not dig(obj, "spec", "unschedulable")}
     return Node(name_of(obj), ip, dict(labels_of(obj)), entry)
 
 
 def _of_file(index: int, item: Any) -> Node:
+    """Convert an item of the cluster file's ``nodes``, which is a name or a mapping."""
     entry = {"name": item} if isinstance(item, str) else item
     fields = Fields(entry, f"nodes[{index}]")
-    ip = ip_of_version((each.partition("/")[0] for each in fields.text("ip", "").split(",")), 4)
-    return Node(fields.text("name", f"node-{index}"), ip, read_labels_and_taints(fields)[0], entry)
+    addresses = [cidr.partition("/")[0] for cidr in fields.text("ip", "").split(",")]
+    name = fields.text("name", f"node-{index}")
+    labels, _ = read_labels_and_taints(fields)
+    return Node(name, ip_of_version(addresses, 4), labels, entry)
 
 
 def _spare(nodes: Mapping[str, Node], file: Mapping[str, Any]) -> Node:
-    name = next(name for at in itertools.count() if (name := f"node-{at}") not in nodes)
-    zone = {} if "zones" in file else {ZONE_LABEL: f"zone-{len(nodes) % ASSUMED_NODES}"}
-    return Node(name, labels=zone, serves=[])
+    """Return a new assumed node with the first free name, in the next zone."""
+    number = 0
+    while f"node-{number}" in nodes:
+        number += 1
+    node = Node(f"node-{number}", serves=[])
+    if "zones" not in file:
+        node.labels[ZONE_LABEL] = f"zone-{len(nodes) % ASSUMED_NODES}"
+    return node
 
 
 def _make_room(nodes: dict[str, Node], spec: Object, count: int, file: Mapping[str, Any]) -> None:
     """Label or add nodes until ``count`` of them fit a pod, if that is possible."""
-    fitting = sum(each.fits(spec) for each in nodes.values())
+    fitting = len([node for node in nodes.values() if node.fits(spec)])
     for node in nodes.values():
         if node.fits(spec):
-            _adapt(node, spec, 0)
-        elif fitting < count:
-            fitting += _adapt(node, spec, fitting)
-    for index in range(fitting, count):
+            # This only records the pod, so that later labels do not exclude it.
+            _adapt(node, spec, variant=0)
+        elif fitting < count and _adapt(node, spec, variant=fitting):
+            fitting += 1
+    for variant in range(fitting, count):
         node = _spare(nodes, file)
-        node.labels |= _wanted(spec, index)
-        if not _named(spec) and _adapt(node, spec, index):
+        node.labels |= _wanted_labels(spec, variant)
+        if not _selected_name(spec) and _adapt(node, spec, variant):
             nodes[node.name] = node
 
 
-def _adapt(node: Node, spec: Object, index: int) -> bool:
-    """Give an assumed node the labels that a pod asks for, unless that excludes other pods."""
+def _adapt(node: Node, spec: Object, variant: int) -> bool:
+    """Give an assumed node the labels that a pod asks for, unless that excludes other pods.
+
+    Return whether the node is assumed and now fits the pod.
+    """
     if node.serves is None:
         return False
-    more = (
-        {}
-        if node.fits(spec)
-        else {k: v for k, v in _wanted(spec, index).items() if k not in node.labels}
-    )
-    if more and not all(node.fits(each, more) for each in (spec, *node.serves)):
+    missing = {}
+    if not node.fits(spec):
+        for key, value in _wanted_labels(spec, variant).items():
+            if key not in node.labels:
+                missing[key] = value
+    if missing and not all(node.fits(served, missing) for served in (spec, *node.serves)):
         return False
-    node.labels |= more
+    node.labels |= missing
     node.serves.append(spec)
     return node.fits(spec)
 
 
 def _first_term(spec: Object) -> Object:
-    return next(iter(items(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms")), {})
+    """Return the first of the alternatives in a pod's required node affinity."""
+    terms = items(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms")
+    return terms[0] if terms else {}
 
 
-def _wanted(spec: Object, index: int) -> dict[str, str]:
-    """Return labels that satisfy a pod; ``index`` chooses among alternative values."""
+def _wanted_labels(spec: Object, variant: int) -> dict[str, str]:
+    """Return labels that satisfy a pod; ``variant`` chooses among alternative values."""
     labels = {}
-    for each in items(_first_term(spec), "matchExpressions"):
-        values = each.get("values") or ["true"]
-        if each["operator"] in ("In", "Exists"):
-            labels[each["key"]] = values[index % len(values)]
-        elif each["operator"] in ("Gt", "Lt") and values[0].isdecimal():
-            labels[each["key"]] = str(int(values[0]) + 1 if each["operator"] == "Gt" else 0)
+    for expression in items(_first_term(spec), "matchExpressions"):
+        key, operator = expression["key"], expression["operator"]
+        values = expression.get("values") or ["true"]
+        if operator in ("In", "Exists"):
+            labels[key] = values[variant % len(values)]
+        elif operator == "Gt" and values[0].isdecimal():
+            labels[key] = str(int(values[0]) + 1)
+        elif operator == "Lt" and values[0].isdecimal():
+            labels[key] = "0"
     labels |= spec.get("nodeSelector") or {}
     labels.pop(HOSTNAME, None)
     return labels
 
 
-def _named(spec: Object) -> str:
+def _selected_name(spec: Object) -> str:
     """Return the node that a pod's selector or affinity names; "" if none."""
+    if name := dig(spec, "nodeSelector", HOSTNAME):
+        return str(name)
     term = _first_term(spec)
-    named = (
-        each["values"][0]
-        for each in (*items(term, "matchExpressions"), *items(term, "matchFields"))
-        if each["key"] in (HOSTNAME, "metadata.name") and each["operator"] == "In"
-    )
-    return str(dig(spec, "nodeSelector", HOSTNAME) or next(named, ""))
+    for expression in (*items(term, "matchExpressions"), *items(term, "matchFields")):
+        if expression["key"] in (HOSTNAME, "metadata.name") and expression["operator"] == "In":
+            return str(expression["values"][0])
+    return ""
+
+
+def node_name_term(operator: str, name: str) -> Object:
+    """Return the expression for ``matchFields`` that is ``In`` or ``NotIn`` one node."""
+    return {"key": "metadata.name", "operator": operator, "values": [name]}

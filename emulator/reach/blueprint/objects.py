@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of, labels_of, service_key_of
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.reach.blueprint.cluster_file import API_SERVICE, cluster_ip
+from podwire.emulator.reach.blueprint.address_plan import API_SERVICE, cluster_ip
 from podwire.emulator.reach.inputs.model import group_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.inputs.model import Inputs
@@ -32,9 +32,19 @@ def identity(obj: Object) -> Identity:
     return group_of(obj), obj["kind"], namespace_of(obj), name_of(obj)
 
 
+def only_keys(mapping: Mapping[str, Any], keys: Collection[str]) -> dict[str, Any]:
+    """Return a copy of a mapping with only some of its keys."""
+    return {key: value for key, value in mapping.items() if key in keys}
+
+
+def without_key(mapping: Mapping[str, Any], omitted: str) -> dict[str, Any]:
+    """Return a copy of a mapping without one key."""
+    return {key: value for key, value in mapping.items() if key != omitted}
+
+
 def plain(obj: Object, *fields: str) -> Object:
     """Return a copy with only the name, the labels and some top-level fields."""
-    metadata = {k: v for k, v in obj["metadata"].items() if k in ("name", "namespace", "labels")}
+    metadata = only_keys(obj["metadata"], ("name", "namespace", "labels"))
     kept = {key: obj[key] for key in ("apiVersion", "kind", *fields) if key in obj}
     copy: Object = copy_json({**kept, "metadata": metadata})
     return copy
@@ -47,23 +57,27 @@ def scopes(
     *,
     keeps_security: bool,
 ) -> tuple[list[Object], list[Object]]:
-    """Return the namespaces and the service accounts: the input's, and those that are missing."""
-    accounts = {key_of(each): plain(each) for each in inputs.of_kind("ServiceAccount", "")}
+    """Return the namespaces and the service accounts: the input's, and those that objects need.
+
+    Namespaces keep the label of Pod Security only with ``keeps_security``, since it rejects
+    ordinary stand-ins.
+    """
+    accounts = {key_of(account): plain(account) for account in inputs.of_kind("ServiceAccount", "")}
     for obj in objects:
         spec = dig(obj, "spec", "template", "spec") or obj.get("spec") or {}
         if name := spec.get("serviceAccountName"):
             account = _new("ServiceAccount", name=name, namespace=namespace_of(obj))
             accounts.setdefault(key_of(account), account)
-    names = {namespace_of(each) for each in (*objects, *accounts.values())} - {""}
-    namespaces = {name: _new("Namespace", name=name) for name in sorted(names)}
+
+    needed = set(map(namespace_of, (*objects, *accounts.values()))) - {""}
+    namespaces = {name: _new("Namespace", name=name) for name in sorted(needed)}
     for given in inputs.of_kind("Namespace", ""):
-        metadata = namespaces.setdefault(name_of(given), _new("Namespace", name=name_of(given)))[
-            "metadata"
-        ]
-        metadata["labels"] = {
-            k: v for k, v in labels_of(given).items() if keeps_security or k != POD_SECURITY
-        }
-        metadata["annotations"] = annotate(annotations_of(given), None)
+        namespace = namespaces.setdefault(name_of(given), _new("Namespace", name=name_of(given)))
+        labels = dict(labels_of(given))
+        if not keeps_security:
+            labels.pop(POD_SECURITY, None)
+        namespace["metadata"]["labels"] = labels
+        namespace["metadata"]["annotations"] = annotate(annotations_of(given), None)
     return list(namespaces.values()), list(accounts.values())
 
 
@@ -72,40 +86,61 @@ def _new(kind: str, **metadata: str) -> Object:
 
 
 def service_stages(services: Sequence[Object], inputs: Inputs) -> list[list[Object]]:
-    """Return the Services, first those that request a port or an address; then the endpoints."""
-    stages: list[list[Object]] = [[], [], []]
-    for service in (_service(each) for each in services if key_of(each) != API_SERVICE):
-        has_ports = any(each.get("nodePort") for each in items(service, "spec", "ports"))
-        stages[0 if has_ports else 1 if "clusterIP" in service["spec"] else 2].append(service)
-    manual = {key_of(each) for each in services if not each["spec"].get("selector")} - {API_SERVICE}
-    endpoints = {
-        key_of(e): plain(e, "subsets")
-        for e in inputs.of_kind("Endpoints", "")
-        if key_of(e) in manual
-    }
+    """Return the Services in three stages, and then their endpoints.
+
+    Those that request a NodePort or an address come first, so that no other one is assigned it.
+    """
+    with_node_port, with_address, others = [], [], []
+    without_selector = set()
+    for given in services:
+        if key_of(given) == API_SERVICE:
+            continue
+        service = _service(given)
+        if any(port.get("nodePort") for port in items(service, "spec", "ports")):
+            with_node_port.append(service)
+        elif "clusterIP" in service["spec"]:
+            with_address.append(service)
+        else:
+            others.append(service)
+        if not given["spec"].get("selector"):
+            without_selector.add(key_of(given))
+    return [with_node_port, with_address, others, _manual_endpoints(without_selector, inputs)]
+
+
+def _manual_endpoints(services: Collection[str], inputs: Inputs) -> list[Object]:
+    """Return the Endpoints and EndpointSlices of Services whose endpoints no controller finds."""
+    endpoints = {}
+    for given in inputs.of_kind("Endpoints", ""):
+        if key_of(given) in services:
+            endpoints[key_of(given)] = plain(given, "subsets")
     slices = []
     for given in inputs.of_kind("EndpointSlice"):
-        key, copy = service_key_of(given), plain(given, "addressType", "endpoints", "ports")
-        is_mirror = "mirroring" in copy["metadata"].get("labels", {}).pop(_MANAGED_BY, "")
-        if key in manual and not (is_mirror and key in endpoints):
+        service = service_key_of(given)
+        copy = plain(given, "addressType", "endpoints", "ports")
+        manager = copy["metadata"].get("labels", {}).pop(_MANAGED_BY, "")
+        # The mirroring controller creates its slices again from the Endpoints.
+        is_mirrored_again = "mirroring" in manager and service in endpoints
+        if service in services and not is_mirrored_again:
             slices.append(copy)
-    return [*stages, [*endpoints.values(), *slices]]
+    return [*endpoints.values(), *slices]
 
 
 def _service(given: Object) -> Object:
     """Return a Service with only IPv4; ``status`` has the addresses of its load balancer."""
     service = plain(given, "spec")
+    service["metadata"]["annotations"] = only_keys(annotations_of(given), _TOPOLOGY)
     spec = service["spec"]
-    service["metadata"]["annotations"] = {
-        k: v for k, v in annotations_of(given).items() if k in _TOPOLOGY
-    }
     is_headless = "None" in (spec.get("clusterIP"), *items(spec, "clusterIPs"))
     for key in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
         spec.pop(key, None)
-    if (address := cluster_ip(given)) or is_headless:
-        spec["clusterIP"] = format_ip(address) if address else "None"
+    if address := cluster_ip(given):
+        spec["clusterIP"] = format_ip(address)
+    elif is_headless:
+        spec["clusterIP"] = "None"
+
     ingress = items(given, "status", "loadBalancer", "ingress")
-    ingress = ingress or ([{"ip": spec["loadBalancerIP"]}] if spec.get("loadBalancerIP") else [])
+    if not ingress and spec.get("loadBalancerIP"):
+        ingress = [{"ip": spec["loadBalancerIP"]}]
     if ingress and spec.get("type") == "LoadBalancer":
         spec.pop("loadBalancerIP", None)
         service["status"] = {"loadBalancer": {"ingress": ingress}}

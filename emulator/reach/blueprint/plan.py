@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import json
 from collections import defaultdict
 from dataclasses import dataclass, replace
@@ -24,8 +25,10 @@ from podwire.emulator.kube.client.meta import (
     pod_ips,
 )
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.reach.blueprint.address_plan import cluster_ip
 from podwire.emulator.reach.blueprint.addresses import named_in
-from podwire.emulator.reach.blueprint.cluster_file import ClusterFileBuilder, cluster_ip
+from podwire.emulator.reach.blueprint.cluster_file import ClusterFileBuilder
+from podwire.emulator.reach.blueprint.controllers import around_pods, from_template, new_object
 from podwire.emulator.reach.blueprint.dns import find_dns
 from podwire.emulator.reach.blueprint.nodes import choose_nodes, prefer_nodes
 from podwire.emulator.reach.blueprint.objects import (
@@ -38,17 +41,14 @@ from podwire.emulator.reach.blueprint.objects import (
 from podwire.emulator.reach.blueprint.stand_ins import StandIns
 from podwire.emulator.reach.blueprint.workloads import (
     MAX_REPLICAS,
-    around_pods,
     find_workloads,
-    from_template,
-    new_object,
 )
 from podwire.emulator.reach.core.ends import WORKLOAD
 from podwire.emulator.reach.inputs.capacity import MAX_PODS, MAX_WORKLOADS
 from podwire.emulator.reach.inputs.model import group_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.networks import Pinning
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from podwire.emulator.reach.blueprint.workloads import Workload
     from podwire.emulator.reach.inputs.model import Inputs
 
+    # Returns the annotations of a stand-in, given the original's, and the address that it keeps.
     Annotate = Callable[[Mapping[str, str], int | None], dict[str, str]]
 
 # How many names an assumption lists.
@@ -66,131 +67,152 @@ MAX_NAMES: Final = 3
 _POLICY_GROUPS: Final = ("networking.k8s.io", "policy.networking.k8s.io")
 # These would replace the input's nodes, names or addresses.
 _UNSUPPORTED: Final = ("racks", "routers", "links", "nodeNames")
+# The mappings of a cluster file to which the plan adds fields.
 _MERGED: Final = ("network", "nodeNetwork", "controlPlane", "etcd", "kubelet")
 
 
 @dataclass(frozen=True)
 class Blueprint:
-    """A cluster file, and the objects to create in it, in ``stages`` that depend on each other.
-
-    ``workloads`` has the origins of those that get pods, by namespace and ``deployment/web``.
-    ``node_names`` maps the input's names of nodes to those in the cluster; few differ.
-    ``api_node`` is the node from which the API server calls webhooks.
-    """
+    """A cluster file, and the objects to create in its cluster."""
 
     cluster: dict[str, Any]
+    # The objects of each stage depend on those of the stages before it.
     stages: tuple[tuple[Object, ...], ...]
+    # Sentences for the user about what the input did not say.
     assumptions: tuple[str, ...]
+    # The FILE:LINE from which each object comes.
     origins: Mapping[Identity, str]
+    # The same for the workloads that get pods, by namespace and a label such as ``deployment/web``.
     workloads: Mapping[tuple[str, str], str]
+    # The name in the cluster for each node's name in the input; few differ.
     node_names: Mapping[str, str]
+    # The node from which the API server calls webhooks.
     api_node: str
     pod_ranges: tuple[Prefix, ...]
 
     @property
     def objects(self) -> tuple[Object, ...]:
         """All objects, in the order of their creation."""
-        return tuple(each for stage in self.stages for each in stage)
+        return tuple(itertools.chain.from_iterable(self.stages))
 
 
 def plan(inputs: Inputs, cluster_file: Mapping[str, Any] | None = None) -> Blueprint:
-    """Plan the cluster; the fields of ``cluster_file`` win.  Raises UsageError."""
+    """Plan the cluster for an input; the fields of ``cluster_file`` win.  Raises UsageError."""
     file = _checked(cluster_file or {})
-    notes: list[str] = []
+
+    # What runs, and on which nodes.
     workloads = find_workloads(inputs.documents)
     _check_size(len(workloads), MAX_WORKLOADS, "workloads")
     services = inputs.of_kind("Service", "")
     dns = None
     if Fields(file, TOP).boolean("dns", default=True):
         dns = find_dns(services, workloads, inputs.of_kind("ConfigMap"))
-    added = [dns.added] if dns and dns.added else []
-    nodes = choose_nodes(inputs.of_kind("Node", ""), [*workloads, *added], file)
-    count = sum(
-        len(e.pods) or (len(nodes) if e.kind == "DaemonSet" else e.replicas) for e in workloads
-    )
-    _check_size(count, MAX_PODS, "pods")
-    notes += _about_workloads(workloads, nodes)
-    pinned = _pod_addresses(workloads, nodes, notes)
-    pinning = networks.pinning()(each.object for each in inputs.documents)
-    given = (each.object for each in inputs.documents if group_of(each.object) in _POLICY_GROUPS)
-    policies = [*(each for each in given if each["kind"].endswith("Policy")), *pinning.policies]
-    builder = ClusterFileBuilder(inputs, file, list(nodes), set(pinned.values()), count, notes)
+    with_dns = [*workloads, dns.added] if dns and dns.added else workloads
+    nodes = choose_nodes(inputs.of_kind("Node", ""), with_dns, file)
+    pod_count = sum(_pod_count(workload, nodes) for workload in workloads)
+    _check_size(pod_count, MAX_PODS, "pods")
+    notes = list(_notes_on_workloads(workloads, nodes))
+
+    # The addresses, and the cluster file.
+    pinned = _keep_addresses(workloads, nodes, notes)
+    pinning = networks.pinning()(document.object for document in inputs.documents)
+    policies = [*_kubernetes_policies(inputs), *pinning.policies]
+    builder = ClusterFileBuilder(inputs, file, list(nodes), set(pinned.values()), pod_count, notes)
     cluster, ranges = builder.write(policies, pinning.ranges)
     if dns is not None:
         dns = _addressed(dns, services, ranges.services, cluster, notes)
-        services = [e for e in services if identity(e) != identity(dns.service)] + [dns.service]
-    pools = _with_network(cluster, builder, ranges.pods, pinning)
+        services = [service for service in services if identity(service) != identity(dns.service)]
+        services.append(dns.service)
+    pools = _add_network(cluster, builder, ranges.pods, pinning)
     _check_enforced(cluster, policies, is_pinning=builder.is_pinning)
+
+    # The objects.
     annotate: Annotate = pinning.annotations if builder.is_pinning else lambda *_: {}
-    by_namespace = defaultdict(list)
-    for service in services:
-        by_namespace[namespace_of(service)].append(service)
-    prefer_nodes([*workloads, *added], nodes)
-    names = {each.name: each.machine for each in builder.nodes}
+    prefer_nodes(with_dns, nodes)
     stand_ins = StandIns(
-        by_namespace,
-        dns,
-        names,
-        builder.api_node if builder.nodes != nodes else "",
-        POD_SECURITY in json.dumps(policies),
+        services=_by_namespace(services),
+        dns=dns,
+        node_names={node.name: node.machine for node in builder.nodes},
+        added_node=builder.api_node if builder.nodes != nodes else "",
+        # A policy may select namespaces by this label, which must then stay on them.
+        is_restricted=POD_SECURITY in json.dumps(policies),
     )
-    origins = {identity(each.object): each.origin for each in inputs.documents}
-    made = [*_workload_objects([*workloads, *added], stand_ins, annotate, pinned, origins)]
+    origins = {identity(document.object): document.origin for document in inputs.documents}
     stages = [
-        [*pools, *(dns.objects() if dns else ())],
-        [each for each in made if each["kind"] == "Pod"],
-        [each for each in made if each["kind"] not in ("Pod", "Deployment")],
-        [each for each in made if each["kind"] == "Deployment"],
+        [*pools, *dns.objects()] if dns else pools,
+        *_workload_stages(_workload_objects(with_dns, stand_ins, annotate, pinned, origins)),
         *service_stages(services, inputs),
         # Last, because felix computes a node's policies again for each new pod.
-        [plain(each, "spec") for each in policies],
+        [plain(policy, "spec") for policy in policies],
     ]
-    first = scopes(
-        inputs,
-        [e for stage in stages for e in stage],
-        annotate,
-        keeps_security=stand_ins.is_restricted,
-    )
+    objects = list(itertools.chain.from_iterable(stages))
+    namespaces, accounts = scopes(inputs, objects, annotate, keeps_security=stand_ins.is_restricted)
+    running = [workload for workload in workloads if not _fits_no_node(workload, nodes)]
     return Blueprint(
-        cluster,
-        tuple(tuple(stage) for stage in (*first, *stages) if stage),
-        tuple(notes),
-        origins,
-        {(e.namespace, e.label): e.origin for e in workloads if not _is_idle(e, nodes)},
-        names,
-        builder.api_node,
-        tuple(ranges.pods),
+        cluster=cluster,
+        stages=tuple(tuple(stage) for stage in (namespaces, accounts, *stages) if stage),
+        assumptions=tuple(notes),
+        origins=origins,
+        workloads={(workload.namespace, workload.label): workload.origin for workload in running},
+        node_names=stand_ins.node_names,
+        api_node=builder.api_node,
+        pod_ranges=tuple(ranges.pods),
     )
 
 
 def _checked(cluster_file: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the user's cluster file without nulls and shorthands; raises UsageError."""
     file = {name: value for name, value in cluster_file.items() if value is not None}
-    for name in filter(file.__contains__, _UNSUPPORTED):
-        raise UsageError(f"{name}: cannot be combined with manifests or a dump; remove it")
+    for name in _UNSUPPORTED:
+        if name in file:
+            raise UsageError(f"{name}: cannot be combined with manifests or a dump; remove it")
     if file.get("ipFamily") == "ipv6":
         raise UsageError("ipFamily: manifests and dumps need IPv4; use ipv4 or dual")
     if isinstance(file.get("network"), str):
         file["network"] = {"type": file["network"]}
-    for name in filter(file.__contains__, _MERGED):
-        fields = Fields(file[name], name)
-        file[name] = {each: file[name][each] for each in fields.names() if each in fields}
+    for name in _MERGED:
+        if name in file:
+            fields = Fields(file[name], name)
+            file[name] = {key: file[name][key] for key in fields.names() if key in fields}
     return file
 
 
-def _with_network(
+def _pod_count(workload: Workload, nodes: Sequence[Node]) -> int:
+    if workload.kind == "DaemonSet" and not workload.pods:
+        return len(nodes)
+    return workload.replicas
+
+
+def _kubernetes_policies(inputs: Inputs) -> Iterator[Object]:
+    """Yield the NetworkPolicies and the cluster-wide policies of Kubernetes' own API groups."""
+    for document in inputs.documents:
+        obj = document.object
+        if group_of(obj) in _POLICY_GROUPS and obj["kind"].endswith("Policy"):
+            yield obj
+
+
+def _by_namespace(objects: Sequence[Object]) -> dict[str, list[Object]]:
+    by_namespace = defaultdict(list)
+    for obj in objects:
+        by_namespace[namespace_of(obj)].append(obj)
+    return by_namespace
+
+
+def _add_network(
     cluster: dict[str, Any], builder: ClusterFileBuilder, ranges: Sequence[Prefix], pinning: Pinning
 ) -> list[Object]:
     """Add the pod network's own fields to the cluster file, and return its objects."""
     if not builder.is_pinning:
         if builder.pod_ips:
-            builder.notes.append(
-                "Pods get new addresses, because this pod network cannot keep them."
-            )
+            note = "Pods get new addresses, because this pod network cannot keep them."
+            builder.notes.append(note)
         return []
     if pinning.is_routed:
         cluster["nodeNetwork"].setdefault("shared", True)
-    others = named_in([cluster[key] for key in ("controlPlane", "etcd", "nodeNetwork")])
-    machines = {each.ip or 0 for each in builder.nodes} | {e.network for e in others if e.size == 1}
+    machines = {node.ip or 0 for node in builder.nodes}
+    for prefix in named_in([cluster["controlPlane"], cluster["etcd"], cluster["nodeNetwork"]]):
+        if prefix.size == 1:
+            machines.add(prefix.network)
     cluster["network"], pools = pinning.configure(
         cluster["network"], ranges, machines, builder.pod_ips
     )
@@ -209,64 +231,93 @@ def _check_enforced(
 ) -> None:
     """Validate the cluster file, and reject a pod network that would ignore a policy."""
     network = load_spec(json.dumps(cluster, default=str)).network
-    for policy in () if is_pinning else policies:
-        if group_of(policy) != _POLICY_GROUPS[0] or not network.control_plane().enforces_policies:
+    if is_pinning:
+        return
+    for policy in policies:
+        if group_of(policy) != "networking.k8s.io" or not network.control_plane().enforces_policies:
             raise UsageError(
                 f"network: with these settings, {network.name} does not enforce {policy['kind']} "
                 f"{name_of(policy)}; use {networks.PINNING}"
             )
 
 
-def _is_idle(workload: Workload, nodes: Sequence[Node]) -> bool:
-    """Whether it is a DaemonSet that fits no node."""
+def _fits_no_node(workload: Workload, nodes: Sequence[Node]) -> bool:
+    """Return whether a workload is a DaemonSet that gets no pod."""
     if workload.kind != "DaemonSet" or workload.pods:
         return False
-    daemons = {"spec": {"template": workload.templates[0]}}
-    return not any(eligible(daemons, each.as_object())[0] for each in nodes)
+    daemon_set = {"spec": {"template": workload.templates[0]}}
+    for node in nodes:
+        should_run, _ = eligible(daemon_set, node.as_object())
+        if should_run:
+            return False
+    return True
 
 
-def _about_workloads(workloads: Sequence[Workload], nodes: Sequence[Node]) -> Iterator[str]:
-    if assumed := [each.name for each in nodes if each.serves is not None and not each.ip]:
+def _notes_on_workloads(workloads: Sequence[Workload], nodes: Sequence[Node]) -> Iterator[str]:
+    """Yield a sentence for each way in which nodes or replicas differ from the input."""
+    assumed = [node.name for node in nodes if node.is_assumed and not node.ip]
+    if assumed:
         yield f"{counted(len(assumed), 'node')} assumed: {abridged(assumed, MAX_NAMES)}."
-    new = [each for each in workloads if not each.pods]
-    for text, found in (
-        (f"Only {MAX_REPLICAS} replicas run of", [e for e in new if e.asked > MAX_REPLICAS]),
-        (
-            "One pod runs, although none is requested, of",
-            [e for e in new if not e.asked or dig(e.source, "spec", "suspend")],
-        ),
-        ("No node fits, so no pod runs, of", [e for e in new if _is_idle(e, nodes)]),
-    ):
-        if found:
-            yield f"{text} {abridged([f'{e.namespace}/{e.label}' for e in found], MAX_NAMES)}."
-    for node in (each for each in nodes if each.machine != each.name):
-        yield f"The node {node.name} is called {node.machine}."
+
+    reduced, raised, unplaced = [], [], []
+    for workload in workloads:
+        if workload.pods:
+            continue
+        name = f"{workload.namespace}/{workload.label}"
+        if workload.requested > MAX_REPLICAS:
+            reduced.append(name)
+        if not workload.requested or dig(workload.source, "spec", "suspend"):
+            raised.append(name)
+        if _fits_no_node(workload, nodes):
+            unplaced.append(name)
+    if reduced:
+        yield f"Only {MAX_REPLICAS} replicas run of {abridged(reduced, MAX_NAMES)}."
+    if raised:
+        yield f"One pod runs, although none is requested, of {abridged(raised, MAX_NAMES)}."
+    if unplaced:
+        yield f"No node fits, so no pod runs, of {abridged(unplaced, MAX_NAMES)}."
+
+    for node in nodes:
+        if node.machine != node.name:
+            yield f"The node {node.name} is called {node.machine}."
 
 
-def _pod_addresses(
+def _keep_addresses(
     workloads: Sequence[Workload], nodes: Sequence[Node], notes: list[str]
 ) -> dict[Identity, int]:
-    """Return the addresses that pods keep; a duplicate stays with its first node or pod."""
+    """Return the addresses that pods keep; raises UsageError for a pod without IPv4.
+
+    A duplicate address stays with its first node or pod, and is removed from a later node.
+    """
     taken: set[int] = set()
-    pinned: dict[Identity, int] = {}
-    lost = []
-    for node in (each for each in nodes if each.ip):
+    losers = []
+    for node in nodes:
         if node.ip in taken:
             node.ip = None
-            lost.append(node.name)
-        taken.add(node.ip or 0)
-    pods = [pod for each in workloads for pod in each.pods if pod_ips(pod)]
-    for pod in (each for each in pods if not each["spec"].get("hostNetwork")):
-        if (ip := pod_address_of(pod)) is None:
+            losers.append(node.name)
+        elif node.ip:
+            taken.add(node.ip)
+
+    pods = []
+    for workload in workloads:
+        pods += [pod for pod in workload.pods if pod_ips(pod)]
+    pinned: dict[Identity, int] = {}
+    for pod in pods:
+        if pod["spec"].get("hostNetwork"):
+            continue
+        ip = pod_address_of(pod)
+        if ip is None:
             raise UsageError(
                 f"Pod {key_of(pod)} has only an IPv6 address; only IPv4 can be checked"
             )
         if ip in taken:
-            lost.append(key_of(pod))
+            losers.append(key_of(pod))
         else:
-            taken.add(pinned.setdefault(identity(pod), ip))
-    if lost:
-        notes.append(f"New addresses replace the duplicate ones of {abridged(lost, MAX_NAMES)}.")
+            taken.add(ip)
+            pinned[identity(pod)] = ip
+
+    if losers:
+        notes.append(f"New addresses replace the duplicate ones of {abridged(losers, MAX_NAMES)}.")
     if any(pod_address_of(pod, 6) for pod in pods):
         notes.append("The input is dual-stack; only its IPv4 addresses are kept.")
     return pinned
@@ -276,9 +327,7 @@ def _addressed(
     dns: Dns, services: Sequence[Object], cidr: Prefix, cluster: dict[str, Any], notes: list[str]
 ) -> Dns:
     """Give the Service of cluster DNS an address, and make the kubelets use it."""
-    taken = {cluster_ip(each) for each in services}
-    free = (ip for ip in range(cidr.network + 10, cidr.broadcast) if ip not in taken)
-    address = format_ip(cluster_ip(dns.service) or next(free, cidr.network + 2))
+    address = format_ip(cluster_ip(dns.service) or _free_dns_address(services, cidr))
     cluster["kubelet"] = {"clusterDNS": address, "clusterDomain": dns.domain} | cluster["kubelet"]
     service = {**dns.service, "spec": {**dns.service["spec"], "clusterIP": address}}
     if dns.added:
@@ -289,6 +338,15 @@ def _addressed(
     return replace(dns, service=service, domain=cluster["kubelet"]["clusterDomain"])
 
 
+def _free_dns_address(services: Sequence[Object], cidr: Prefix) -> int:
+    """Return the tenth address of the range, as is the convention, or the next free one."""
+    taken = set(map(cluster_ip, services))
+    for ip in range(cidr.network + 10, cidr.broadcast):
+        if ip not in taken:
+            return ip
+    return cidr.network + 2
+
+
 def _workload_objects(
     workloads: Sequence[Workload],
     stand_ins: StandIns,
@@ -296,31 +354,47 @@ def _workload_objects(
     pinned: Mapping[Identity, int],
     origins: dict[Identity, str],
 ) -> Iterator[Object]:
-    """Yield the pods and controllers, and add their origins."""
+    """Yield the pods and controllers of the workloads, and add them to ``origins``."""
 
-    def stand_in(workload: Workload, given: Object, address: int | None = None) -> Object:
+    def template_for(workload: Workload, given: Object, address: int | None = None) -> Object:
         annotations = annotate(annotations_of(given), address)
-        if not (stand_ins.dns and workload is stand_ins.dns.added):
+        is_added = stand_ins.dns is not None and workload is stand_ins.dns.added
+        if not is_added:
             annotations[WORKLOAD] = workload.label
         metadata = {"labels": dict(labels_of(given)), "annotations": annotations}
         return {"metadata": metadata, "spec": stand_ins.spec(workload, given)}
 
-    def pin(workload: Workload, given: Object) -> Object:
-        made = stand_in(workload, given, pinned.get(identity(given)))
-        pod = new_object("Pod", workload.namespace, name_of(given), {}, made["spec"])
-        pod["metadata"] |= made["metadata"]
+    def pod_for(workload: Workload, given: Object) -> Object:
+        template = template_for(workload, given, pinned.get(identity(given)))
+        pod = new_object("Pod", workload.namespace, name_of(given), {}, template["spec"])
+        pod["metadata"] |= template["metadata"]
         return pod
 
-    pods: dict[str, list[Object]] = defaultdict(list)
+    pods_in: dict[str, list[Object]] = defaultdict(list)
     for workload in workloads:
-        pods[workload.namespace] += workload.pods
-    jobs = {(each.namespace, each.name) for each in workloads if each.kind == "Job"}
+        pods_in[workload.namespace] += workload.pods
+    jobs = {(workload.namespace, workload.name) for workload in workloads if workload.kind == "Job"}
     for workload in workloads:
-        replace_pod, others = functools.partial(stand_in, workload), pods[workload.namespace]
+        new_template = functools.partial(template_for, workload)
+        namespace_pods = pods_in[workload.namespace]
         if workload.pods:
-            made = [*around_pods(workload, replace_pod, functools.partial(pin, workload), others)]
+            new_pod = functools.partial(pod_for, workload)
+            objects = around_pods(workload, new_template, new_pod, namespace_pods)
         else:
-            made = [from_template(workload, replace_pod, jobs, others)]
-        for each in made:
-            origins.setdefault(identity(each), workload.origin)
-        yield from made
+            objects = [from_template(workload, new_template, jobs, namespace_pods)]
+        for obj in objects:
+            origins.setdefault(identity(obj), workload.origin)
+        yield from objects
+
+
+def _workload_stages(objects: Iterable[Object]) -> list[list[Object]]:
+    """Order objects from the bottom up, so that each controller finds what it should adopt."""
+    pods, controllers, deployments = [], [], []
+    for obj in objects:
+        if obj["kind"] == "Pod":
+            pods.append(obj)
+        elif obj["kind"] == "Deployment":
+            deployments.append(obj)
+        else:
+            controllers.append(obj)
+    return [pods, controllers, deployments]

@@ -1,4 +1,9 @@
-"""Reduces a pod to what the network sees of it; pure."""
+"""Reduces a pod to what the network sees of it; pure.
+
+A stand-in keeps the pod's placement, DNS settings, account and ports.  Each of its containers runs
+one small image, which listens on the ports in its arguments, such as ``80/tcp``.  Images,
+environments, volumes and everything else that may be private are left out.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,7 @@ from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, su
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.placement import untolerated_taint
 from podwire.emulator.reach.blueprint.dns import HTTP_PORTS
-from podwire.emulator.reach.blueprint.nodes import ADDED_TAINT, PREFERRED, REQUIRED
+from podwire.emulator.reach.blueprint.nodes import ADDED_TAINT, PREFERRED, REQUIRED, node_name_term
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -17,6 +22,9 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.blueprint.dns import Dns
     from podwire.emulator.reach.blueprint.workloads import Workload
+
+# A port's number, and its protocol in upper case.
+Port = tuple[int, str]
 
 IMAGE: Final = "podwire/stand-in:1"
 _KEPT: Final = (
@@ -37,77 +45,126 @@ _RESTRICTED: Final = {
 
 @dataclass(frozen=True)
 class StandIns:
-    """What stand-ins depend on: the Services by namespace, and the nodes' names in the cluster."""
+    """Creates the specs of stand-ins for one cluster."""
 
+    # By namespace.
     services: Mapping[str, Sequence[Object]]
     dns: Dns | None
+    # The name in the cluster for each node's name in the input.
     node_names: Mapping[str, str]
+    # The node that was added for the API server, or "".
     added_node: str
+    # Whether the stand-ins must satisfy the Pod Security Standard "restricted".
     is_restricted: bool
 
     def spec(self, workload: Workload, template: Object) -> Object:
         """Return the spec that replaces that of a pod or a template."""
-        given, namespace, preferred = template["spec"], workload.namespace, workload.preferred
+        given = template["spec"]
         spec = {key: copy_json(given[key]) for key in _KEPT if given.get(key)}
         spec.setdefault("serviceAccountName", given.get("serviceAccount") or "default")
         spec |= {"automountServiceAccountToken": False, "enableServiceLinks": False}
+        self._place(spec, workload.preferred)
+
+        containers = spec["containers"] = list(map(_container, _lasting_containers(given)))
+        listening = list(map(_declared_ports, containers))
+        # A program also listens on the ports to which Services send, even if it declares none.
+        targets = set(self._target_ports(workload, labels_of(template)))
+        listening[0] |= targets.difference(*listening)
+        for container, ports in zip(containers, listening, strict=True):
+            container["args"] = _arguments(ports)
+
+        if self.dns is not None and (port := self.dns.port_in(workload.namespace, template)):
+            _run_coredns(self.dns, spec, listening, port)
+        if self.is_restricted:
+            for container in containers:
+                container["securityContext"] = _RESTRICTED
+        return spec
+
+    def _place(self, spec: Object, preferred_nodes: Sequence[str]) -> None:
+        """Adapt a spec's node name and affinity to the cluster's nodes."""
         if "nodeName" in spec:
             spec["nodeName"] = self.node_names[spec["nodeName"]]
         elif self.added_node and not untolerated_taint(items(spec, "tolerations"), [ADDED_TAINT]):
-            required = sub(sub(sub(spec, "affinity"), "nodeAffinity"), REQUIRED)
-            away = {"key": "metadata.name", "operator": "NotIn", "values": [self.added_node]}
+            # The taint does not keep this pod off a node that the real cluster does not have.
+            required = sub(_node_affinity(spec), REQUIRED)
+            elsewhere = node_name_term("NotIn", self.added_node)
             for term in required.setdefault("nodeSelectorTerms", [{}]):
-                term["matchFields"] = [*items(term, "matchFields"), away]
-        if preferred:
-            on = ({"key": "metadata.name", "operator": "In", "values": [e]} for e in preferred)
-            terms = [{"weight": 100, "preference": {"matchFields": [each]}} for each in on]
-            sub(sub(spec, "affinity"), "nodeAffinity")[PREFERRED] = terms
-        sidecars = (e for e in items(given, "initContainers") if e.get("restartPolicy") == "Always")
-        containers = spec["containers"] = [*map(_container, (*given["containers"], *sidecars))]
-        listening = [_declared(each) for each in containers]
-        listening[0] |= {*self._targets(workload, labels_of(template))}.difference(*listening)
-        for container, ports in zip(containers, listening, strict=True):
-            container["args"] = _arguments(ports)
-        if self.dns is not None and (port := self.dns.port_in(namespace, template)):
-            own = {(port, "UDP"), *((each, "TCP") for each in (port, *HTTP_PORTS))}
-            at = next((at for at, ports in enumerate(listening) if (port, "UDP") in ports), 0)
-            for container, ports in zip(containers, listening, strict=True):
-                container["args"] = _arguments(ports - own)
-            if rest := containers[at]["args"]:
-                containers.append({"name": "podwire-stand-in", "image": IMAGE, "args": rest})
-            self.dns.serve(spec, containers[at], port)
-        for container in containers if self.is_restricted else ():
-            container["securityContext"] = _RESTRICTED
-        return spec
+                term["matchFields"] = [*items(term, "matchFields"), elsewhere]
+        if preferred_nodes:
+            terms = []
+            for node in preferred_nodes:
+                preference = {"matchFields": [node_name_term("In", node)]}
+                terms.append({"weight": 100, "preference": preference})
+            _node_affinity(spec)[PREFERRED] = terms
 
-    def _targets(self, workload: Workload, labels: Mapping[str, str]) -> Iterator[tuple[int, str]]:
+    def _target_ports(self, workload: Workload, labels: Mapping[str, str]) -> Iterator[Port]:
         """Yield the numeric target ports of the Services that select a pod."""
         for service in self.services.get(workload.namespace, ()):
-            selector = dig(service, "spec", "selector") or {}
-            missing = selector.items() - labels.items()
-            if selector and all(
-                key not in labels and _may_get(workload, key, value) for key, value in missing
-            ):
-                for port in items(service, "spec", "ports"):
-                    if isinstance(target := port.get("targetPort") or port["port"], int):
-                        yield target, port.get("protocol") or "TCP"
+            if not _may_select(dig(service, "spec", "selector") or {}, workload, labels):
+                continue
+            for port in items(service, "spec", "ports"):
+                target = port.get("targetPort") or port["port"]
+                if isinstance(target, int):
+                    yield target, port.get("protocol") or "TCP"
+
+
+def _node_affinity(spec: Object) -> Object:
+    """Return a spec's node affinity, which is added if it is missing."""
+    return sub(sub(spec, "affinity"), "nodeAffinity")
+
+
+def _run_coredns(dns: Dns, spec: Object, listening: Sequence[set[Port]], port: int) -> None:
+    """Replace the stand-in that has the DNS port with CoreDNS.
+
+    ``listening`` has the ports of each container.  No stand-in may keep a port of CoreDNS.
+    """
+    containers = spec["containers"]
+    coredns_ports = {(port, "UDP"), *((number, "TCP") for number in (port, *HTTP_PORTS))}
+    with_dns_port = []
+    for container, ports in zip(containers, listening, strict=True):
+        container["args"] = _arguments(ports - coredns_ports)
+        if (port, "UDP") in ports:
+            with_dns_port.append(container)
+    replaced = (with_dns_port or containers)[0]
+    if other_ports := replaced["args"]:
+        containers.append({"name": "podwire-stand-in", "image": IMAGE, "args": other_ports})
+    dns.serve(spec, replaced, port)
+
+
+def _may_select(selector: Mapping[str, str], workload: Workload, labels: Mapping[str, str]) -> bool:
+    """Return whether a selector matches a template's labels, with those that its pods may get."""
+    for key, value in selector.items() - labels.items():
+        if key in labels or not _may_get(workload, key, value):
+            return False
+    return bool(selector)
 
 
 def _may_get(workload: Workload, key: str, value: str) -> bool:
-    """Whether the controller adds a label to one of its pods."""
+    """Return whether the controller of a workload adds a label to one of its pods."""
     if key.endswith(("/pod-name", "job-name")):
         return workload.name in (value, value.rpartition("-")[0])
     return key.endswith("/pod-index") and workload.kind == "StatefulSet"
 
 
+def _lasting_containers(spec: Object) -> Iterator[Object]:
+    """Yield a pod's containers and its sidecars, which are init containers that keep running."""
+    yield from spec["containers"]
+    for container in items(spec, "initContainers"):
+        if container.get("restartPolicy") == "Always":
+            yield container
+
+
 def _container(given: Object) -> Object:
-    ports = [{key: e[key] for key in _PORT_FIELDS if e.get(key)} for e in items(given, "ports")]
+    ports = []
+    for port in items(given, "ports"):
+        ports.append({key: port[key] for key in _PORT_FIELDS if port.get(key)})
     return {"name": given["name"], "image": IMAGE, "ports": ports}
 
 
-def _declared(container: Object) -> set[tuple[int, str]]:
-    return {(each["containerPort"], each.get("protocol", "TCP")) for each in container["ports"]}
+def _declared_ports(container: Object) -> set[Port]:
+    return {(port["containerPort"], port.get("protocol", "TCP")) for port in container["ports"]}
 
 
-def _arguments(ports: set[tuple[int, str]]) -> list[str]:
+def _arguments(ports: set[Port]) -> list[str]:
+    """Return the arguments that make a stand-in listen on ports; SCTP is not emulated."""
     return [f"{port}/{protocol.lower()}" for port, protocol in sorted(ports) if protocol != "SCTP"]

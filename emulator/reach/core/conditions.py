@@ -1,7 +1,9 @@
 """Reads from a node's firewall which peers and ports a pod's rules can tell apart.
 
 Nothing here decides whether a packet passes: that is left to the probes.  Because the rules are
-read and not the policies, every kind of policy that the pod network enforces is covered.
+read and not the policies, every kind of policy that the pod network enforces is covered.  For
+example, the rule ``-s 10.0.0.0/8 -p tcp --dports 80,443 -j DROP`` in a chain for the pod's ingress
+becomes a condition with the peers 10.0.0.0/8 and three sets of ports: all of TCP, 80, and 443.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from podwire.emulator.net.stack.netfilter.sets.members import IP, NET
 from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.reach.core.ranges import (
     ALL_ADDRESSES,
+    ALL_PORTS,
     NONE,
     Ranges,
     one_port,
@@ -27,7 +30,7 @@ from podwire.emulator.reach.core.ranges import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from podwire.agents.networkpolicy.core.model import Policy
+    from podwire.agents.networkpolicy.core.model import Policy, Port
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 
@@ -39,9 +42,14 @@ class Condition(NamedTuple):
     """The peers to which a rule can apply, and the sets of ports that it names for them."""
 
     peers: Ranges
+    # If the rule names a protocol, the first set has all of its ports.
     ports: tuple[Ranges, ...]
     # Whether it names the peers by their addresses, as an ipBlock does.
     is_block: bool
+
+    def specific_ports(self) -> Ranges:
+        """Return the ports that the rule lists, or else those of its protocol, or else all."""
+        return union(self.ports[1:] or self.ports) or ALL_PORTS
 
 
 class Side(NamedTuple):
@@ -50,84 +58,118 @@ class Side(NamedTuple):
     conditions: tuple[Condition, ...] = ()
     chains: frozenset[str] = frozenset()
 
+    @property
+    def has_blocks(self) -> bool:
+        """Whether any condition names its peers by their addresses."""
+        return any(condition.is_block for condition in self.conditions)
+
 
 def whole_blocks(policies: Iterable[Policy], direction: Direction) -> Iterator[Condition]:
     """Yield a condition for each ipBlock 0.0.0.0/0, of which iptables keeps no trace."""
-    for rule in (rule for each in policies for rule in each.rules(direction)):
-        if any(isinstance(each, Block) and each.cidr == "0.0.0.0/0" for each in rule.peers):
-            named = union(
-                ports(each.protocol, each.port, each.last or each.port)
-                if isinstance(each.port, int)
-                else ports(each.protocol)
-                for each in rule.ports
-            )
+    for policy in policies:
+        for rule in policy.rules(direction):
+            if not any(isinstance(peer, Block) and peer.cidr == "0.0.0.0/0" for peer in rule.peers):
+                continue
+            named = union(map(_possible_numbers, rule.ports))
             yield Condition(ALL_ADDRESSES, (named,) if named else (), is_block=True)
+
+
+def _possible_numbers(port: Port) -> Ranges:
+    """Return the numbers of a policy's port; a name can stand for any port of its protocol."""
+    if isinstance(port.port, int):
+        return ports(port.protocol, port.port, port.last or port.port)
+    return ports(port.protocol)
 
 
 class Firewall:
     """The rules that one node applies to its pods."""
 
     def __init__(self, netfilter: Netfilter) -> None:
-        self._chains, self._sets = netfilter.made_tables["filter"].present, netfilter.sets
+        self._chains = netfilter.made_tables["filter"].present
+        self._sets = netfilter.sets
+        # The members of the IP sets that were read so far; many pods' rules share a set.
         self._addresses: dict[str, Ranges] = {}
 
     def side(self, direction: Direction, device: str, address: int) -> Side:
-        """Return the side of the pod with ``address`` behind the node's ``device``."""
-        conditions: dict[Condition, None] = {}
-        # The chain of the device itself has the pod network's rules; policies are below it.
-        chains, pending = {"FORWARD"}, [("FORWARD", False)]
-        for name, is_policy in pending:
-            for rule in self._chains[name].rules:
-                spec, devices = rule.spec, (rule.spec.in_dev, rule.spec.out_dev)
-                own, other = devices if direction == "egress" else devices[::-1]
-                if rule.owner is RuleOwner.KUBE_PROXY or other:
+        """Return the side of the pod with ``address`` behind the node's ``device``.
+
+        This visits every chain that the pod's packets can reach from FORWARD.  A jump that names
+        the pod's device leads to the pod network's own rules.  Policies are in the chains below.
+        """
+        conditions: dict[Condition, None] = {}  # an ordered set
+        visited = {"FORWARD"}
+        pending = [("FORWARD", False)]
+        for chain, is_policy in pending:  # grows during the loop
+            for rule in self._chains[chain].rules:
+                spec = rule.spec
+                if direction == "egress":
+                    pod_device, peer_device = spec.in_dev, spec.out_dev
+                else:
+                    pod_device, peer_device = spec.out_dev, spec.in_dev
+                if rule.owner is RuleOwner.KUBE_PROXY or peer_device:
                     continue
-                if own and not device_matches(device, own):
+                if pod_device and not device_matches(device, pod_device):
                     continue
                 if is_policy:
-                    conditions |= dict.fromkeys(self._conditions(spec, direction, address))
-                if spec.next_chain and spec.next_chain not in chains:
-                    chains.add(spec.next_chain)
-                    pending.append((spec.next_chain, not own))
-        return Side(tuple(conditions), frozenset(chains))
+                    for condition in self._conditions(spec, direction, address):
+                        conditions[condition] = None
+                if spec.next_chain and spec.next_chain not in visited:
+                    visited.add(spec.next_chain)
+                    pending.append((spec.next_chain, not pod_device))
+        return Side(tuple(conditions), frozenset(visited))
 
-    def _conditions(self, spec: RuleSpec, direction: Direction, own: int) -> Iterator[Condition]:
-        is_source = direction == "ingress"
-        peers, test = ALL_ADDRESSES, spec.src if is_source else spec.dst
-        if test is not None:
-            block = prefix(test.network, test.mask.bit_count())
-            peers = peers - block if test.inverted else block
+    def _conditions(
+        self, spec: RuleSpec, direction: Direction, own_address: int
+    ) -> Iterator[Condition]:
+        """Yield the conditions of one rule; none if it treats all peers and ports alike."""
+        peer_is_source = direction == "ingress"
+        peers, is_block = ALL_ADDRESSES, False
+        address_test = spec.src if peer_is_source else spec.dst
+        if address_test is not None:
+            block = prefix(address_test.network, address_test.mask.bit_count())
+            is_block = not address_test.inverted
+            peers = block if is_block else ALL_ADDRESSES - block
+
         protocol = _PROTOCOLS.get(spec.proto, "")
         named = [ports(protocol)] if protocol else []
-        by_peer: dict[int, Ranges] = {}
+        # A port's name has another number at each peer.
+        ports_of_peer: dict[int, Ranges] = {}
         for match in spec.matches:
             if isinstance(match, MultiportMatch) and match.side != "sports" and protocol:
-                named += (ports(protocol, *each) for each in match.ports)
-            elif isinstance(match, SetMatch) and len(match.sources) == 1:
-                if match.sources[0] == is_source:
+                for first, last in match.ports:
+                    named.append(ports(protocol, first, last))
+            elif isinstance(match, SetMatch):
+                is_about_peer = match.sources[0] == peer_is_source
+                has_ports = len(match.sources) > 1
+                if has_ports:
+                    for address, port in self._named_ports(match.set_name):
+                        if is_about_peer:
+                            ports_of_peer[address] = ports_of_peer.get(address, NONE) | port
+                        elif address == own_address:
+                            named.append(port)
+                elif is_about_peer:
                     members = self._members(match.set_name)
                     peers = peers - members if match.inverted else peers & members
-            elif isinstance(match, SetMatch):
-                for address, port in self._named_ports(match.set_name):
-                    if match.sources[0] == is_source:
-                        by_peer[address] = by_peer.get(address, NONE) | port
-                    elif address == own:
-                        named.append(port)
-        if named or peers != ALL_ADDRESSES or test is not None:
-            yield Condition(peers, tuple(named), test is not None and not test.inverted)
-        for address, port in by_peer.items():
-            yield Condition(peers & prefix(address, 32), (port,), is_block=False)
+
+        if named or peers != ALL_ADDRESSES or address_test is not None:
+            yield Condition(peers, tuple(named), is_block)
+        for address, port in ports_of_peer.items():
+            yield Condition(peers & Ranges.single(address), (port,), is_block=False)
 
     def _members(self, name: str) -> Ranges:
+        """Return the addresses in an IP set of addresses or of prefixes."""
         if name not in self._addresses:
-            found = self._sets.get(name)
-            has_lengths = found.dimensions[0] == NET
-            members = (prefix(each[0], each[1] if has_lengths else 32) for each in found.members)
+            ip_set = self._sets.get(name)
+            if ip_set.dimensions[0] == NET:
+                members = [prefix(member[0], length=member[1]) for member in ip_set.members]
+            else:
+                members = [Ranges.single(member[0]) for member in ip_set.members]
             self._addresses[name] = union(members)
         return self._addresses[name]
 
     def _named_ports(self, name: str) -> Iterator[tuple[int, Ranges]]:
-        found = self._sets.get(name)
-        assert found.dimensions[0] == IP
-        for address, protocol, port in found.members:
+        """Yield the address and the port of each member of an IP set of such pairs."""
+        ip_set = self._sets.get(name)
+        assert ip_set.dimensions[0] == IP
+        for address, protocol, port in ip_set.members:
             yield address, one_port(_PROTOCOLS[protocol], port)

@@ -20,15 +20,16 @@ from podwire.emulator.reach.core.ranges import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Hashable, Iterable, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Object
 
+# The annotation of a stand-in pod that names its workload, such as ``deployment/web``.
 WORKLOAD: Final = "podwire.dev/workload"
 # No machine can have these: "this network", loopback, a pod's gateway, multicast and broadcast.
 RESERVED: Final = union(
-    prefix(*Prefix.parse(each))
-    for each in ("0.0.0.0/8", "127.0.0.0/8", "169.254.1.0/24", "224.0.0.0/3")
+    prefix(*Prefix.parse(cidr))
+    for cidr in ("0.0.0.0/8", "127.0.0.0/8", "169.254.1.0/24", "224.0.0.0/3")
 )
 
 
@@ -56,7 +57,9 @@ class End:
     egress: Side = field(default_factory=Side)
     # Whether a policy that is not enforced may select it.
     is_unknown: bool = False
+    # Whether its pods are on the host network.
     is_host: bool = field(init=False)
+    # The ports that its containers declare.
     declared: Ranges = field(init=False)
 
     def __post_init__(self) -> None:
@@ -65,7 +68,7 @@ class End:
 
     @property
     def key(self) -> str | Ranges:
-        """What identifies it in a ``Table``."""
+        """The region or the workload, by which a ``Table`` knows this end."""
         return self.region or self.name
 
 
@@ -77,47 +80,89 @@ def workload_of(pod: Object) -> str:
 
 def declared_ports(pod: Object) -> Ranges:
     """Return the ports that a pod's containers declare."""
-    return union(one_port(protocol_of(e), e["containerPort"]) for e in container_ports(pod))
+    declared = container_ports(pod)
+    return union(one_port(protocol_of(port), port["containerPort"]) for port in declared)
 
 
 def merged(pods: Sequence[End]) -> list[End]:
-    """Merge the ends of single pods that have the same workload, settings and rules."""
-    conditions = (c for each in pods for side in (each.ingress, each.egress) for c in side[0])
-    parts = partition(ALL_ADDRESSES, {each.peers for each in conditions})
-    part_at = sorted((span, index) for index, each in enumerate(parts) for span in each.spans())
-    groups: dict[object, End] = {}
-    at = 0
-    for end in sorted(pods, key=lambda each: each.locations[0].address):
-        while part_at[at][0][1] < end.locations[0].address:
-            at += 1
-        spec = dig(end.pod, "spec")
-        settings = spec.get("serviceAccountName"), spec.get("dnsPolicy"), end.declared
-        sides = end.ingress.conditions, end.egress.conditions
-        # Even the labels that no policy reads can decide whether a Service selects the pod.
-        labels = tuple(sorted((dig(end.pod, "metadata", "labels") or {}).items()))
-        node = end.locations[0].node if end.is_host else ""
-        key = end.name, labels, settings, sides, part_at[at][1], node, end.is_unknown
-        if (first := groups.setdefault(key, end)) is not end:
-            first.locations += end.locations
-    return sorted(groups.values(), key=lambda each: (each.name, name_of(each.pod or {})))
+    """Merge the ends of single pods that have the same workload, settings and rules.
+
+    Of each group, the pod with the lowest address remains, and gets the locations of the others.
+    """
+    # The rules of all pods treat the addresses within one part alike.  Both the pods and the spans
+    # of the parts are visited in ascending order.
+    spans = []
+    for part, addresses in enumerate(partition(ALL_ADDRESSES, _peer_sets(pods))):
+        for _, last in addresses.spans():
+            spans.append((last, part))
+    remaining_spans = iter(sorted(spans))
+    last, part = next(remaining_spans)
+
+    groups: dict[Hashable, End] = {}
+    for end in sorted(pods, key=lambda end: end.locations[0].address):
+        while last < end.locations[0].address:
+            last, part = next(remaining_spans)
+        first_of_group = groups.setdefault((part, _traits(end)), end)
+        if first_of_group is not end:
+            first_of_group.locations += end.locations
+    return sorted(groups.values(), key=lambda end: (end.name, name_of(end.pod or {})))
+
+
+def _traits(end: End) -> Hashable:
+    """Return everything about a pod, except its address, that can affect its connections."""
+    spec = dig(end.pod, "spec")
+    # Even the labels that no policy reads can decide whether a Service selects the pod.
+    labels = dig(end.pod, "metadata", "labels") or {}
+    host = end.locations[0].node if end.is_host else ""
+    return (
+        end.name,
+        frozenset(labels.items()),
+        spec.get("serviceAccountName"),
+        spec.get("dnsPolicy"),
+        end.declared,
+        end.ingress.conditions,
+        end.egress.conditions,
+        host,
+        end.is_unknown,
+    )
+
+
+def _peer_sets(ends: Iterable[End]) -> set[Ranges]:
+    """Return the sets of addresses that the rules of any end tell apart from the others."""
+    sets = set()
+    for end in ends:
+        for condition in (*end.ingress.conditions, *end.egress.conditions):
+            sets.add(condition.peers)
+    return sets
 
 
 def regions(ends: Iterable[End], used: Ranges, others: Sequence[Ranges]) -> list[Ranges]:
-    """Split the addresses that the cluster does not use, or else ``others``, as the rules do."""
-    conditions = (c for each in ends for side in (each.ingress, each.egress) for c in side[0])
+    """Split the addresses outside the cluster into regions that the rules of the ends treat alike.
+
+    ``used`` are the cluster's own addresses.  If ``others`` has the regions of an earlier state,
+    each new region lies within one of those, so that the two states can be compared.
+    """
     whole = union(others) if others else ALL_ADDRESSES - RESERVED
-    return partition(whole - used, [*(e.peers for e in conditions), *others])
+    return partition(whole - used, [*_peer_sets(ends), *others])
 
 
-def routes(source: End, target: End) -> Iterator[tuple[EndLocation, EndLocation]]:
-    """Yield one pair of places for each way in which the rules can treat a connection.
+def routes(source: End, target: End) -> list[tuple[EndLocation, EndLocation]]:
+    """Return a start and a goal for each way in which the rules can treat a connection.
 
-    A node can always reach its own pods, so for the host network there are up to two.
+    A pod needs only one goal, preferably on another node.  A node can always reach its own pods,
+    so a source on the host network gets both a remote and a local goal, if the target has them.
     """
     start = source.locations[0]
-    local = [each for each in target.locations if each.node == start.node]
-    remote = [each for each in target.locations if each.node != start.node]
+    remote = []
+    local = []
+    for location in target.locations:
+        if location.node == start.node:
+            local.append(location)
+        else:
+            remote.append(location)
     if source.is_host and source is not target:
-        yield from ((start, each) for each in (*remote[:1], *local[:1]))
-    else:
-        yield from [(start, each) for each in (*remote, *local) if each != start][:1]
+        return [(start, goal) for goal in (*remote[:1], *local[:1])]
+    for goal in (*remote, *local):
+        if goal != start:
+            return [(start, goal)]
+    return []

@@ -28,12 +28,15 @@ class Question(NamedTuple):
 
 
 def questions_of(flows: object, origin: str, namespace: str) -> list[Question]:
-    """Validate the content of an expectations file; raises UsageError."""
+    """Return the flows in the content of an expectations file; raises UsageError."""
     if not isinstance(flows, list | tuple) or not flows:
         raise UsageError(f"{origin}: expected a list of flows, each like: {_EXAMPLE}")
     if len(flows) > MAX_FLOWS:
         raise UsageError(f"{origin}: more than {MAX_FLOWS:,} flows; split them into several runs")
-    return [_question(each, f"{origin}: flow {n}", namespace) for n, each in enumerate(flows, 1)]
+    questions = []
+    for number, flow in enumerate(flows, 1):
+        questions.append(_question(flow, f"{origin}: flow {number}", namespace))
+    return questions
 
 
 def _question(flow: object, origin: str, namespace: str) -> Question:
@@ -45,15 +48,26 @@ def _question(flow: object, origin: str, namespace: str) -> Question:
             hint = f"did you mean {meant!r}?" if meant else f"the fields are {listed(_FIELDS)}"
             raise UsageError(f"{origin}: unknown field {name!r}; {hint}")
     fields = {"namespace": namespace, "protocol": "tcp", **flow}
-    for name in _FIELDS:
-        value = fields.get(name)
-        if value in (None, ""):
-            raise UsageError(f"{origin}: {name!r} is missing, as in: {_EXAMPLE}")
-        if not isinstance(value, str):
-            raise UsageError(f"{origin}: {name}: expected a string, got {value!r}; quote it")
-        if name in _CHOICES:
-            fields[name] = value.lower()
-            if fields[name] not in _CHOICES[name]:
-                choices = " or ".join(_CHOICES[name])
-                raise UsageError(f"{origin}: {name}: expected {choices}, got {value!r}")
-    return Question._make((*(fields[name] for name in _FIELDS), origin))
+    return Question(
+        namespace=_field(fields, "namespace", origin),
+        source=_field(fields, "from", origin),
+        target=_field(fields, "to", origin),
+        protocol=_field(fields, "protocol", origin),
+        expected=_field(fields, "expect", origin),
+        origin=origin,
+    )
+
+
+def _field(fields: Mapping[str, object], name: str, origin: str) -> str:
+    """Return the validated value of a field; one of several choices is in lower case."""
+    value = fields.get(name)
+    if value in (None, ""):
+        raise UsageError(f"{origin}: {name!r} is missing, as in: {_EXAMPLE}")
+    if not isinstance(value, str):
+        raise UsageError(f"{origin}: {name}: expected a string, got {value!r}; quote it")
+    if name not in _CHOICES:
+        return value
+    if value.lower() not in _CHOICES[name]:
+        choices = " or ".join(_CHOICES[name])
+        raise UsageError(f"{origin}: {name}: expected {choices}, got {value!r}")
+    return value.lower()

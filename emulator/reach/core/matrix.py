@@ -1,16 +1,46 @@
 """Finds the open ports between all pairs of ends, with few probes.
 
-A connection must pass the source's egress rules and the target's ingress rules.  Each of those
-treats many peers and ports alike, so one probe answers for all of them.  A first round of probes
-tests each such case of egress.  A second round tests each case of ingress, from a source that is
-known to reach it.
+A probe for every pair of ends and every port would take far too long.  But a connection only has
+to pass the source's egress rules and the target's ingress rules, and each of these treats most
+peers and ports alike.  One probe can therefore answer for many.
+
+Masks
+-----
+The rules of one direction of one end are a list of *conditions*, each about some peers and ports.
+The *mask* of a peer has bit N set if condition N applies to the peer's address.  For a database:
+
+    condition 0: from web and api   on TCP 5432
+    condition 1: from api           on TCP 9000-9100
+
+    peer        mask    sets of ports, with one probe for each
+    web         0b01    TCP 5432; other TCP; UDP
+    api         0b11    TCP 5432; TCP 9000; TCP 9001-9099; TCP 9100; other TCP; UDP
+    all others  0b00    TCP; UDP
+
+The rules cannot tell apart peers with the same mask, so these form one ``Case`` and share its
+probes.  Eleven probes thus cover the database's ingress, however many peers there are.  A mask says
+nothing about whether a packet passes; only the probes find that out.
+
+Rounds
+------
+The first round probes each case of egress.  A packet that the target drops has still left its
+source, so any peer of the case will do.  The second round probes each case of ingress.  That needs
+a packet which reaches the target's rules, so it takes a source whose egress is now known to be
+open.  The open ports of a pair are then those that are open in both of its cases.
+
+    matrix = Matrix(ends)
+    for probe in list(matrix.egress_probes()):
+        matrix.add(probe, send(probe), is_egress=True)
+    for probe in list(matrix.ingress_probes()):
+        matrix.add(probe, send(probe), is_egress=False)
+    matrix.between(web, database)
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.emulator.reach.core.ends import routes
 from podwire.emulator.reach.core.ranges import (
@@ -18,19 +48,22 @@ from podwire.emulator.reach.core.ranges import (
     ALL_PORTS,
     NONE,
     SCTP_PORTS,
+    TCP_PORTS,
     Ranges,
     partition,
     union,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Hashable, Iterator, Sequence
 
     from podwire.emulator.reach.core.conditions import Condition, Side
     from podwire.emulator.reach.core.ends import End, EndLocation
 
 # Where a probe ended: at its target, in the rules of one of its ends, or anywhere else.
 Result = Literal["arrived", "egress", "ingress", "lost"]
+# The ports 1 and 65535 end the range of a whole protocol, which needs no probes of its ends.
+_PROTOCOL_LIMITS: Final = frozenset(ALL_PORTS.limits())
 
 
 @dataclass(eq=False, slots=True)
@@ -40,13 +73,14 @@ class Case:
     # The sets of ports that it also treats alike, and that have no probe yet.
     untested: list[Ranges] = field(default_factory=list)
     open: Ranges = NONE
+    # The ports whose probe was lost outside these rules, and those of SCTP that a rule names.
     unknown: Ranges = NONE
     # The ports that only an ipBlock names for these peers.
     by_block: Ranges = NONE
 
 
 class Probe(NamedTuple):
-    """A connection to the port ``number``, whose result holds for ``ports`` of a case."""
+    """A connection to the port ``number``, whose result applies to all ``ports`` of a case."""
 
     source: End
     start: EndLocation
@@ -57,7 +91,7 @@ class Probe(NamedTuple):
 
 
 class Passage(NamedTuple):
-    """The result for one pair of places; see ``Case`` for the fields."""
+    """The result for one pair of locations; see ``Case`` for the fields."""
 
     open: Ranges
     unknown: Ranges
@@ -65,50 +99,83 @@ class Passage(NamedTuple):
 
 
 class _Cases:
-    """The cases of one direction of one end."""
+    """The cases of one direction of one end, which are created when they are first needed."""
 
     def __init__(self, side: Side, addresses: Sequence[int], declared: Ranges) -> None:
         """``addresses`` are those of all ends, in ascending order."""
-        self._conditions, self._declared = side.conditions, declared
-        # One bit for each condition that applies to the address.
-        self._bits: dict[int, int] = {}
-        for index, condition in enumerate(side.conditions):
-            for first, last in condition.peers.spans():
-                inside = addresses[bisect_left(addresses, first) : bisect_left(addresses, last + 1)]
-                for address in inside:
-                    self._bits[address] = self._bits.get(address, 0) | 1 << index
-        self._cases: dict[object, Case] = {}
+        self._conditions = side.conditions
+        self._declared = declared
+        self._masks = _masks(side.conditions, addresses)
+        self._cases: dict[Hashable, Case] = {}
 
     def of(self, address: int) -> Case:
         """Return the case of a peer."""
-        bits = self._bits.get(address, 0)
-        return self._cases.get(bits) or self._add(bits, bits)
+        mask = self._masks.get(address, 0)
+        return self._cases.get(mask) or self._add(mask, mask)
 
     def of_node(self, node: End, *, is_local: bool) -> Case:
-        """Return the case of a node, which chooses among its addresses."""
-        distinct, bits = {self._bits.get(each, 0) for each in node.addresses}, 0
-        for each in distinct:
-            bits |= each
-        key = bits, is_local, node.addresses if len(distinct) > 1 else ()
-        return self._cases.get(key) or self._add(key, bits)
+        """Return the case of a node, which can send from any of its addresses.
 
-    def _add(self, key: object, bits: int) -> Case:
-        own = [each for index, each in enumerate(self._conditions) if bits >> index & 1]
-        named = [ports for each in own for ports in each.ports]
-        # The ends of each range get their own probes.
-        limits = {n for each in (*named, self._declared) for span in each.spans() for n in span}
-        limits -= {n for span in ALL_PORTS.spans() for n in span}
-        sets = [*named, *(Ranges.span(n, n) for n in limits), Ranges(ALL_PORTS.bounds[:2])]
-        by_block = union(_ports_of(each) for each in own if each.is_block)
-        by_block -= union(_ports_of(e) for e in own if not e.is_block and e.peers != ALL_ADDRESSES)
-        sctp = union(each for each in named if each != SCTP_PORTS) & SCTP_PORTS
-        self._cases[key] = Case(partition(ALL_PORTS, sets), NONE, sctp, by_block)
+        A node always reaches its own pods, so its ``is_local`` case is separate from all others.
+        """
+        masks = {self._masks.get(address, 0) for address in node.addresses}
+        combined = 0
+        for mask in masks:
+            combined |= mask
+        # If the result depends on the address that the node chooses, no other node shares it.
+        addresses = node.addresses if len(masks) > 1 else ()
+        key = combined, is_local, addresses
+        return self._cases.get(key) or self._add(key, combined)
+
+    def _add(self, key: Hashable, mask: int) -> Case:
+        applying = []
+        for index, condition in enumerate(self._conditions):
+            if mask & (1 << index):
+                applying.append(condition)
+        self._cases[key] = _new_case(applying, self._declared)
         return self._cases[key]
 
 
-def _ports_of(condition: Condition) -> Ranges:
-    """Return the most specific ports of a condition; its first set is the whole protocol."""
-    return union(condition.ports[1:] or condition.ports) or ALL_PORTS
+def _masks(conditions: Sequence[Condition], addresses: Sequence[int]) -> dict[int, int]:
+    """Return the mask of each of the sorted addresses, unless it is 0."""
+    masks: dict[int, int] = {}
+    for index, condition in enumerate(conditions):
+        bit = 1 << index
+        for first, last in condition.peers.spans():
+            for address in addresses[bisect_left(addresses, first) : bisect_right(addresses, last)]:
+                masks[address] = masks.get(address, 0) | bit
+    return masks
+
+
+def _new_case(conditions: Sequence[Condition], declared: Ranges) -> Case:
+    """Return the untested case of the peers to which exactly these conditions apply."""
+    named: list[Ranges] = []
+    for condition in conditions:
+        named += condition.ports
+    # The first and the last port of each range get their own probes, and so do declared ports.
+    limits: set[int] = set()
+    for ports in (*named, declared):
+        limits.update(ports.limits())
+    single_ports = [Ranges.single(number) for number in limits - _PROTOCOL_LIMITS]
+    # No SCTP packet can be sent.  Every rule for SCTP names the whole protocol, which says nothing.
+    named_sctp = union(ports for ports in named if ports != SCTP_PORTS) & SCTP_PORTS
+    return Case(
+        untested=partition(ALL_PORTS, [*named, *single_ports, TCP_PORTS]),
+        unknown=named_sctp,
+        by_block=_named_only_by_blocks(conditions),
+    )
+
+
+def _named_only_by_blocks(conditions: Sequence[Condition]) -> Ranges:
+    """Return the ports that an ipBlock names for some peers, but no selector does."""
+    by_block = []
+    by_selector = []
+    for condition in conditions:
+        if condition.is_block:
+            by_block.append(condition.specific_ports())
+        elif condition.peers != ALL_ADDRESSES:
+            by_selector.append(condition.specific_ports())
+    return union(by_block) - union(by_selector)
 
 
 class Matrix:
@@ -116,51 +183,72 @@ class Matrix:
 
     def __init__(self, ends: Sequence[End]) -> None:
         self._ends = ends
-        addresses = sorted({each for end in ends for each in end.addresses})
-        filtered = [each for each in ends if each.pod and not each.is_host]
-        self._egress = {each: _Cases(each.egress, addresses, NONE) for each in filtered}
-        self._ingress = {each: _Cases(each.ingress, addresses, each.declared) for each in filtered}
+        distinct: set[int] = set()
+        for end in ends:
+            distinct.update(end.addresses)
+        addresses = sorted(distinct)
+        self._egress: dict[End, _Cases] = {}
+        self._ingress: dict[End, _Cases] = {}
+        for end in ends:
+            if end.pod and not end.is_host:
+                self._egress[end] = _Cases(end.egress, addresses, declared=NONE)
+                self._ingress[end] = _Cases(end.ingress, addresses, declared=end.declared)
+        # The case of nodes and of the outside, to which no policy applies.
         self._unfiltered = Case(open=ALL_PORTS)
 
     def _egress_case(self, source: End, target: End) -> Case:
         cases = self._egress.get(source)
-        return cases.of(target.addresses[0]) if cases else self._unfiltered
+        if cases is None:
+            return self._unfiltered
+        return cases.of(target.addresses[0])
 
     def _ingress_case(self, source: End, target: End, goal: EndLocation) -> Case:
-        if (cases := self._ingress.get(target)) is None:
+        cases = self._ingress.get(target)
+        if cases is None:
             return self._unfiltered
         if source.is_host:
             return cases.of_node(source, is_local=goal.node == source.locations[0].node)
         return cases.of(source.addresses[0])
 
     def egress_probes(self) -> Iterator[Probe]:
-        """Yield the first round."""
+        """Yield the probes of the first round."""
         # A port of a node may be a NodePort, so pods represent a case wherever they can.
-        targets = sorted(self._ends, key=lambda each: each.is_host)
+        targets = sorted(self._ends, key=lambda end: end.is_host)
         for source in self._egress:
             for target in targets:
                 case = self._egress_case(source, target)
-                for start, goal in routes(source, target) if case.untested else ():
+                if not case.untested:
+                    continue
+                for start, goal in routes(source, target):
                     untested, case.untested = case.untested, []
-                    yield from (Probe(source, start, goal, e.first, case, e) for e in untested)
+                    for ports in untested:
+                        yield Probe(source, start, goal, ports.first, case, ports)
 
     def ingress_probes(self) -> Iterator[Probe]:
-        """Yield the second round; call it after the results of the first one were added."""
+        """Yield the probes of the second round, once the results of the first one were added."""
         for target in self._ingress:
             for source in self._ends:
-                allowed = self._egress_case(source, target).open
-                for start, goal in routes(source, target) if allowed else ():
+                leaving = self._egress_case(source, target).open
+                if not leaving:
+                    continue
+                for start, goal in routes(source, target):
                     case = self._ingress_case(source, target, goal)
-                    for ports in [each for each in case.untested if each & allowed]:
-                        case.untested.remove(ports)
-                        yield Probe(source, start, goal, (ports & allowed).first, case, ports)
+                    # Ports that this source cannot send to are left to another one of the case.
+                    for ports in case.untested.copy():
+                        if sendable := ports & leaving:
+                            case.untested.remove(ports)
+                            yield Probe(source, start, goal, sendable.first, case, ports)
 
     @staticmethod
     def add(probe: Probe, result: Result, *, is_egress: bool) -> None:
         """Record the result of a probe of the first or the second round."""
-        if result == "arrived" or (is_egress and result == "ingress"):
+        if is_egress:
+            has_passed, is_denied = result in ("arrived", "ingress"), result == "egress"
+        else:
+            has_passed, is_denied = result == "arrived", result == "ingress"
+        if has_passed:
             probe.case.open |= probe.ports
-        elif result != ("egress" if is_egress else "ingress"):
+        elif not is_denied:
             probe.case.unknown |= probe.ports
 
     def can_leave(self, source: End, target: End, number: int) -> bool:
@@ -169,10 +257,12 @@ class Matrix:
 
     def between(self, source: End, target: End) -> list[Passage]:
         """Return the result for each of the ``routes`` between two ends."""
-        found, leaving = [], self._egress_case(source, target)
+        egress = self._egress_case(source, target)
+        passages = []
         for _, goal in routes(source, target):
-            entering = self._ingress_case(source, target, goal)
-            unknown = leaving.unknown | entering.unknown & (leaving.open | SCTP_PORTS)
-            by_block = leaving.by_block | entering.by_block
-            found.append(Passage(leaving.open & entering.open, unknown, by_block))
-        return found
+            ingress = self._ingress_case(source, target, goal)
+            open_ports = egress.open & ingress.open
+            # A doubt about the target does not matter for ports that are known not to leave.
+            unknown = egress.unknown | (ingress.unknown & (egress.open | SCTP_PORTS))
+            passages.append(Passage(open_ports, unknown, egress.by_block | ingress.by_block))
+        return passages

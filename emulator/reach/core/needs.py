@@ -11,12 +11,15 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
+# The start of a service account's user name, which continues with NAMESPACE:NAME.
 _ACCOUNT_USER: Final = "system:serviceaccount:"
+_DEFAULT_PORT: Final = 443
 
 
 class Callback(NamedTuple):
     """A Service port that the API server calls, for a webhook or an extension API."""
 
+    # Such as "webhook check.example.com".
     what: str
     namespace: str
     service: str
@@ -26,25 +29,34 @@ class Callback(NamedTuple):
 def callbacks(objects: Iterable[Object]) -> Iterator[Callback]:
     """Yield the callbacks of webhook configurations and APIServices."""
     for obj in objects:
-        what = f"APIService {name_of(obj)}"
-        named = [(what, dig(obj, "spec", "service"))] if obj["kind"] == "APIService" else []
-        hooks = items(obj, "webhooks")
-        named += ((f"webhook {e['name']}", dig(e, "clientConfig", "service")) for e in hooks)
-        for what, service in named:
-            if service:
-                place = service["namespace"], service["name"], service.get("port") or 443
-                yield Callback(what, *place)
+        if obj["kind"] == "APIService" and (service := dig(obj, "spec", "service")):
+            yield _callback(f"APIService {name_of(obj)}", service)
+        for webhook in items(obj, "webhooks"):
+            if service := dig(webhook, "clientConfig", "service"):
+                yield _callback(f"webhook {webhook['name']}", service)
+
+
+def _callback(what: str, reference: Object) -> Callback:
+    port = reference.get("port") or _DEFAULT_PORT
+    return Callback(what, reference["namespace"], reference["name"], port)
 
 
 def bound_accounts(objects: Iterable[Object]) -> dict[tuple[str, str], str]:
     """Return a role of each service account that has one, by its namespace and name."""
-    found: dict[tuple[str, str], str] = {}
-    for obj in objects:
-        for subject in items(obj, "subjects"):
-            role, name = f"{obj['roleRef']['kind']} {obj['roleRef']['name']}", subject["name"]
-            if subject["kind"] == "ServiceAccount":
-                found.setdefault((subject.get("namespace") or namespace_of(obj), name), role)
-            elif subject["kind"] == "User" and name.startswith(_ACCOUNT_USER):
-                namespace, _, name = name.removeprefix(_ACCOUNT_USER).partition(":")
-                found.setdefault((namespace, name), role)
-    return found
+    roles: dict[tuple[str, str], str] = {}
+    for binding in objects:
+        for subject in items(binding, "subjects"):
+            if account := _account_of(subject, binding):
+                role = binding["roleRef"]
+                roles.setdefault(account, f"{role['kind']} {role['name']}")
+    return roles
+
+
+def _account_of(subject: Object, binding: Object) -> tuple[str, str] | None:
+    """Return the namespace and the name of a subject, if it is a service account."""
+    if subject["kind"] == "ServiceAccount":
+        return subject.get("namespace") or namespace_of(binding), subject["name"]
+    if subject["kind"] == "User" and subject["name"].startswith(_ACCOUNT_USER):
+        namespace, _, name = subject["name"].removeprefix(_ACCOUNT_USER).partition(":")
+        return namespace, name
+    return None

@@ -11,6 +11,11 @@ Verdict = Literal["open", "by-address", "partial", "blocked", "unknown"]
 OUTSIDE: Final = "outside"
 
 
+def without_addresses(end: str) -> str:
+    """Return ``outside`` for an end such as ``outside 10.0.0.0/8``, and any other end as it is."""
+    return end.partition(" ")[0]
+
+
 @dataclass(frozen=True, slots=True)
 class Connection:
     """The ports on which ``source`` can reach ``target``, in a ``Reachability``.
@@ -42,7 +47,9 @@ class Connection:
         return f"{self.source} -> {self.target}: {ports_text(self.numbers)}"
 
     def __repr__(self) -> str:
-        return f"<{self}, {self.verdict}{self.cause and ': '}{self.cause}>"
+        if self.cause:
+            return f"<{self}, {self.verdict}: {self.cause}>"
+        return f"<{self}, {self.verdict}>"
 
 
 @dataclass(frozen=True, order=True)
@@ -81,4 +88,4 @@ class FlowResult:
     def ok(self) -> bool:
         """Whether it has the expected verdict, or else that of the base, or else is open."""
         wanted = self.expected or self.before or "open"
-        return self.verdict == wanted != "unknown"
+        return self.verdict == wanted and self.verdict != "unknown"

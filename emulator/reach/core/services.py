@@ -22,16 +22,23 @@ if TYPE_CHECKING:
 API_SERVER: Final = "default/service/kubernetes"
 
 
+class Backend(NamedTuple):
+    """The pods behind a Service with the number of their port; None is any other endpoint."""
+
+    end: End | None
+    number: int
+
+
 class Frontend(NamedTuple):
     """One port of a Service at its ClusterIP, at its pods if it is headless, or at all nodes."""
 
     service: Object
+    # The entry in the Service's ``ports``, and the number to which clients connect.
     port: Object
     number: int
     addresses: tuple[str, ...]
     is_node_port: bool
-    # The ends behind it with the numbers of their ports; None stands for any other endpoint.
-    backends: tuple[tuple[End | None, int], ...]
+    backends: tuple[Backend, ...]
 
     @property
     def name(self) -> str:
@@ -40,32 +47,53 @@ class Frontend(NamedTuple):
 
     @property
     def pods(self) -> list[End]:
-        """The ends behind it."""
+        """The ends among its backends."""
         return [end for end, _ in self.backends if end]
 
     def flows(self, source: End) -> list[Flow]:
-        """Return the connections that test it for an end."""
-        places = {each.node: each for each in reversed(source.locations)}.values()
-        starts = sorted(places) if _prefers_nodes(self.service) else source.locations[:1]
-        return [flow(start, each, self.number) for start in starts for each in self.addresses]
+        """Return the connections that test whether a client can reach this frontend."""
+        starts = source.locations[:1]
+        if _prefers_nodes(self.service):
+            first_on_node: dict[str, EndLocation] = {}
+            for location in source.locations:
+                first_on_node.setdefault(location.node, location)
+            starts = sorted(first_on_node.values())
+        flows = []
+        for start in starts:
+            for address in self.addresses:
+                flows.append(flow(start, address, self.number))
+        return flows
 
     def kind_of(self, source: End, matrix: Matrix) -> Hashable:
-        """Return a value that is equal for the sources that get the same result."""
+        """Return a value that is equal for the clients that can share their probes."""
         if source.is_host:
             return source.locations[0].node
-        if _prefers_nodes(self.service) or not all(e and not e.is_host for e, _ in self.backends):
+        # In these cases the matrix cannot predict the result, so each client is probed.
+        if _prefers_nodes(self.service):
             return source
-        passages = ((p, n) for end, n in self.backends if end for p in matrix.between(source, end))
-        return tuple(each.open.has(number) for each, number in passages)
+        for end, _ in self.backends:
+            if end is None or end.is_host:
+                return source
+        return tuple(self.open_backends(source, matrix))
 
-
-_LOCAL_FIELDS: Final = {"internalTrafficPolicy": "Cluster", "trafficDistribution": None}
+    def open_backends(self, source: End, matrix: Matrix) -> list[bool]:
+        """Return for each route to one of the ``pods`` whether the policies allow a client."""
+        results = []
+        for end, number in self.backends:
+            if end:
+                for passage in matrix.between(source, end):
+                    results.append(passage.open.has(number))
+        return results
 
 
 def _prefers_nodes(service: Object) -> bool:
     """Return whether the endpoints that a client gets can depend on its node."""
-    has_hints = any("topology" in each for each in dig(service, "metadata", "annotations") or ())
-    return has_hints or any(service["spec"].get(k, v) != v for k, v in _LOCAL_FIELDS.items())
+    for annotation in dig(service, "metadata", "annotations") or ():
+        if "topology" in annotation:
+            return True
+    spec = service["spec"]
+    is_local = spec.get("internalTrafficPolicy", "Cluster") != "Cluster"
+    return is_local or spec.get("trafficDistribution") is not None
 
 
 def service_name(namespace: str, name: str) -> str:
@@ -84,24 +112,56 @@ def frontends(
     service: Object, evidence: Evidence, ends: Mapping[int, Sequence[End]], nodes: Sequence[str]
 ) -> Iterator[Frontend]:
     """Yield the frontends of a Service; ``ends`` are by address, ``nodes`` are addresses."""
-    for port in ports_of(service) if service["spec"].get("clusterIP") else ():
-        protocol, endpoints = protocol_of(port), sorted(endpoints_of(service, port, evidence))
-        backends = {}
-        for each in endpoints:
-            number, own = port_number(protocol, each.port), ends.get(parse_ip(each.ip), ())
-            # The pods on a node's network share its address.
-            end = next((e for e in own if not e.is_host or e.declared.has(number)), None)
-            backends[end, number] = each.ip
-        if is_headless(service) and backends:
-            for number in sorted({number for _, number in backends}):
-                chosen = {key: ip for key, ip in backends.items() if key[1] == number}
-                yield Frontend(service, port, number, (*chosen.values(),), False, (*chosen,))
+    cluster_ip = service["spec"].get("clusterIP")
+    if not cluster_ip:
+        return
+    for port in ports_of(service):
+        address_of = _backends(service, port, evidence, ends)
+        if is_headless(service) and address_of:
+            yield from _headless_frontends(service, port, address_of)
             continue
-        addresses = () if is_headless(service) else (service["spec"]["clusterIP"],)
-        yield Frontend(
-            service, port, port_number(protocol, port["port"]), addresses, False, (*backends,)
+        frontend = Frontend(
+            service,
+            port,
+            number=port_number(protocol_of(port), port["port"]),
+            addresses=() if is_headless(service) else (cluster_ip,),
+            is_node_port=False,
+            backends=tuple(address_of),
         )
+        yield frontend
         if node_port := port.get("nodePort"):
-            yield Frontend(
-                service, port, port_number(protocol, node_port), (*nodes,), True, (*backends,)
-            )
+            number = port_number(protocol_of(port), node_port)
+            yield frontend._replace(number=number, addresses=tuple(nodes), is_node_port=True)
+
+
+def _backends(
+    service: Object, port: Object, evidence: Evidence, ends: Mapping[int, Sequence[End]]
+) -> dict[Backend, str]:
+    """Return the backends of a Service's port, each with the address of one of its endpoints."""
+    address_of = {}
+    for endpoint in sorted(endpoints_of(service, port, evidence)):
+        number = port_number(protocol_of(port), endpoint.port)
+        end = _owner(number, ends.get(parse_ip(endpoint.ip), ()))
+        address_of[Backend(end, number)] = endpoint.ip
+    return address_of
+
+
+def _owner(number: int, ends_at_address: Sequence[End]) -> End | None:
+    """Return the end that has a port; the pods on a node's network share its address."""
+    for end in ends_at_address:
+        if not end.is_host or end.declared.has(number):
+            return end
+    return None
+
+
+def _headless_frontends(
+    service: Object, port: Object, address_of: Mapping[Backend, str]
+) -> Iterator[Frontend]:
+    """Yield a frontend for each number that a port has at the pods, which clients dial directly."""
+    by_number: dict[int, list[Backend]] = {}
+    for backend in address_of:
+        by_number.setdefault(backend.number, []).append(backend)
+    for number in sorted(by_number):
+        backends = tuple(by_number[number])
+        addresses = tuple(address_of[backend] for backend in backends)
+        yield Frontend(service, port, number, addresses, is_node_port=False, backends=backends)

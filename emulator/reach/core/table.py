@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -26,10 +27,16 @@ MAX_PAIRS: Final = 2_500_000
 
 
 class Access(NamedTuple):
-    """The ports that are open in three degrees, each of which includes the one before."""
+    """The ports on which a source reaches a target, in three degrees.
 
+    Each degree includes the one before.  A port's verdict is that of the first degree that has it.
+    """
+
+    # "open": between all pods, and the name of a Service resolves.
     by_name: Ranges = NONE
+    # "by-address": between all pods.
     for_all: Ranges = NONE
+    # "partial": between at least one pair of pods.
     for_some: Ranges = NONE
     unknown: Ranges = NONE
     # The ports for which another network plugin may give another result.
@@ -38,16 +45,20 @@ class Access(NamedTuple):
     def merged(self, other: Access) -> Access:
         """Return the access of two groups of pods together."""
         return Access(
-            self.by_name & other.by_name,
-            self.for_all & other.for_all,
-            self.for_some | other.for_some,
-            self.unknown | other.unknown,
-            self.undefined | other.undefined,
+            by_name=self.by_name & other.by_name,
+            for_all=self.for_all & other.for_all,
+            for_some=self.for_some | other.for_some,
+            unknown=self.unknown | other.unknown,
+            undefined=self.undefined | other.undefined,
         )
 
     def plus(self, other: Access) -> Access:
-        """Return the access with that of other ports."""
+        """Return the access of the same pods to these ports and to those of ``other``."""
         return Access(*(mine | theirs for mine, theirs in zip(self, other, strict=True)))
+
+    def may_reach(self, number: int) -> bool:
+        """Return whether a port is open for some pods, or unknown."""
+        return self.for_some.has(number) or self.unknown.has(number)
 
     def verdicts(self, ports: Ranges) -> Iterator[tuple[Verdict, Ranges]]:
         """Split ports by their verdicts."""
@@ -58,14 +69,17 @@ class Access(NamedTuple):
             ("partial", self.for_some),
             ("blocked", ports),
         )
-        for verdict, own in degrees:
-            if found := ports & own:
-                yield verdict, found
-                ports -= found
+        remaining = ports
+        for verdict, of_degree in degrees:
+            if with_verdict := remaining & of_degree:
+                yield verdict, with_verdict
+                remaining -= with_verdict
 
     def lost_in(self, other: Access) -> Ranges:
         """Return the ports that are known to be less open in ``other``."""
-        lost = union(mine - theirs for mine, theirs in zip(self[:3], other[:3], strict=True))
+        lost = self.by_name - other.by_name
+        lost |= self.for_all - other.for_all
+        lost |= self.for_some - other.for_some
         return lost - self.unknown - other.unknown
 
 
@@ -83,7 +97,10 @@ class Row(NamedTuple):
 
 @dataclass
 class Table:
-    """The access between all pairs; a missing pair is blocked."""
+    """The access between all pairs; a missing pair is blocked.
+
+    ``names`` are all workloads and Services, and ``regions`` are the parts of the outside.
+    """
 
     names: set[str] = field(default_factory=set)
     regions: list[Ranges] = field(default_factory=list)
@@ -106,60 +123,95 @@ class Table:
 
     def changes_since(self, base: Table) -> tuple[list[Row], list[Row]]:
         """Return the opened and the closed connections; ``regions`` must refine the base's."""
-        inside = {e: [own for own in self.regions if own & e] for e in base.regions}
-        before = {
-            (source, target): access
-            for (old_source, old_target), access in base.pairs.items()
-            for source in ([old_source] if isinstance(old_source, str) else inside[old_source])
-            for target in ([old_target] if isinstance(old_target, str) else inside[old_target])
-        }
+        before = self._refined(base)
         opened: list[Row] = []
         closed: list[Row] = []
         for pair in before | self.pairs:
             old, new = before.get(pair, BLOCKED), self.pairs.get(pair, BLOCKED)
             if old != new:
+                # A change depends on the network plugin if either state does.
                 new = new._replace(undefined=new.undefined | old.undefined)
                 opened += _rows(pair, new, new.lost_in(old))
                 closed += _rows(pair, new, old.lost_in(new))
         return opened, closed
 
+    def _refined(self, base: Table) -> dict[Pair, Access]:
+        """Return the pairs of the base, with each of its regions replaced by ours within it."""
+        parts_of: dict[Key, list[Key]] = {}
+        for old_region in base.regions:
+            parts_of[old_region] = [region for region in self.regions if region & old_region]
+        pairs = {}
+        for (old_source, old_target), access in base.pairs.items():
+            for source in parts_of.get(old_source, (old_source,)):
+                for target in parts_of.get(old_target, (old_target,)):
+                    pairs[source, target] = access
+        return pairs
+
     def connections(self, rows: Iterable[Row]) -> tuple[Connection, ...]:
         """Name and sort rows; those that differ only in their outside region become one."""
-        found, regions = [], dict[Row, list[Ranges]]()
+        connections = []
+        # The regions of each row, in whose pair "" stands for the outside.
+        regions_of: dict[Row, list[Ranges]] = {}
         for row in rows:
             source, target = row.pair
-            if isinstance(source, str) and isinstance(target, str):
-                found.append(Connection(source, target, *row[1:]))
-            elif isinstance(source, Ranges):
-                regions.setdefault(row._replace(pair=("", target)), []).append(source)
+            if isinstance(source, Ranges):
+                regions_of.setdefault(row._replace(pair=("", target)), []).append(source)
             elif isinstance(target, Ranges):
-                regions.setdefault(row._replace(pair=(source, "")), []).append(target)
+                regions_of.setdefault(row._replace(pair=(source, "")), []).append(target)
+            else:
+                connections.append(_connection(source, target, row))
         gaps = ALL_ADDRESSES - union(self.regions)
-        for row, own in regions.items():
-            addresses = _without_gaps(union(own), gaps)
-            ends = [str(each) or outside_name(addresses) for each in row.pair]
-            found.append(Connection(ends[0], ends[1], *row[1:], "", addresses))
-        return tuple(sorted(found, key=lambda each: (each.source, each.target, each.numbers)))
+        for row, regions in regions_of.items():
+            addresses = _with_inner_gaps(union(regions), gaps)
+            name = outside_name(addresses)
+            source, target = row.pair
+            connections.append(
+                _connection(str(source or name), str(target or name), row, addresses)
+            )
+        connections.sort(key=operator.attrgetter("source", "target", "numbers"))
+        return tuple(connections)
 
 
 def _rows(pair: Pair, access: Access, ports: Ranges) -> Iterator[Row]:
-    for verdict, own in access.verdicts(ports):
-        yield Row(pair, verdict, own, verdict != "unknown" and bool(own & access.undefined))
+    """Yield a row for each verdict that some of the ports have."""
+    for verdict, with_verdict in access.verdicts(ports):
+        is_undefined = verdict != "unknown" and bool(with_verdict & access.undefined)
+        yield Row(pair, verdict, with_verdict, is_undefined)
 
 
-def _without_gaps(addresses: Ranges, gaps: Ranges) -> Ranges:
-    """Add the cluster's own and the reserved addresses where that makes the ranges simpler."""
+def _connection(source: str, target: str, row: Row, addresses: Ranges = NONE) -> Connection:
+    return Connection(
+        source,
+        target,
+        row.verdict,
+        row.ports,
+        depends_on_plugin=row.is_undefined,
+        addresses=addresses,
+    )
 
-    def touches(neighbor: int) -> bool:
+
+def _with_inner_gaps(addresses: Ranges, gaps: Ranges) -> Ranges:
+    """Add each gap that lies between two ranges of the addresses, which makes them simpler.
+
+    The gaps are the cluster's own and the reserved addresses, which belong to no region.  Without
+    them, "everything" would be a long list of ranges.
+    """
+
+    def is_covered(neighbor: int) -> bool:
         return addresses.has(neighbor) or not ALL_ADDRESSES.has(neighbor)
 
-    inner = (Ranges.span(a, b) for a, b in gaps.spans() if touches(a - 1) and touches(b + 1))
+    inner = []
+    for first, last in gaps.spans():
+        if is_covered(first - 1) and is_covered(last + 1):
+            inner.append(Ranges.span(first, last))
     return addresses | union(inner)
 
 
 def outside_name(addresses: Ranges) -> str:
     """Return ``outside``, with the addresses that it is limited to, or those that it excludes."""
-    others = ALL_ADDRESSES - addresses
-    if len(others.bounds) < len(addresses.bounds):
-        return f"{OUTSIDE} except {','.join(address_spans(others))}" if others else OUTSIDE
+    excluded = ALL_ADDRESSES - addresses
+    if not excluded:
+        return OUTSIDE
+    if len(excluded.bounds) < len(addresses.bounds):
+        return f"{OUTSIDE} except {','.join(address_spans(excluded))}"
     return f"{OUTSIDE} {','.join(address_spans(addresses))}"

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import STDIN
+from podwire.emulator.base.files.yaml_limits import MIB
 from podwire.emulator.kube.manifests.decoding import SUFFIXES, decode_manifest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # A dump of 10,000 pods has about 100 MiB, and its objects need five times as much memory.
-MAX_FILE_BYTES: Final = 128 * 1024 * 1024
+MAX_FILE_BYTES: Final = 128 * MIB
 # Entries of one input.  A dump has two for each pod; more suggest the wrong directory.
 MAX_FILES: Final = 100_000
 # The logs in the standard output of ``kubectl cluster-info dump``, and its last line.
@@ -57,23 +58,36 @@ def is_directory(source: str) -> bool:
 
 
 def read(source: str) -> Iterator[File]:
-    """Yield each file, in sorted order."""
+    """Yield each file of an input, in sorted order; raises UsageError."""
     if source == STDIN:
-        yield _decode(sys.stdin.buffer.read(MAX_FILE_BYTES + 1) if sys.stdin else b"", "<stdin>")
+        data = sys.stdin.buffer.read(MAX_FILE_BYTES + 1) if sys.stdin else b""
+        yield _decode(data, "<stdin>")
         return
     try:
-        if not is_directory(source):
-            yield File(source) if source.lower().endswith(".md") else _read(source)
-            return
-        for path in _walk(Path(source)):
-            # Opening a pipe would block.  A broken link is reported by the attempt to read it.
-            is_read = path.suffix.lower() in SUFFIXES and (path.is_file() or not path.exists())
-            yield _read(str(path)) if is_read else File(str(path))
+        if is_directory(source):
+            yield from map(_read_entry, _walk(Path(source)))
+        elif source.lower().endswith(".md"):
+            # A README that a shell pattern has matched may quote manifests.
+            yield File(source)
+        else:
+            yield _read(source)
     except OSError as error:
         raise UsageError(f"{error.filename or source}: {error.strerror}") from None
 
 
+def _read_entry(path: Path) -> File:
+    """Read a file that was found in a directory, if its name is that of a manifest."""
+    # Opening a pipe would block.  A broken link is reported by the attempt to read it.
+    if path.suffix.lower() in SUFFIXES and (path.is_file() or not path.exists()):
+        return _read(str(path))
+    return File(str(path))
+
+
 def _walk(top: Path) -> list[Path]:
+    """Return the files below a directory, in sorted order.
+
+    Hidden directories are skipped, and one that several links lead to is visited only once.
+    """
     found: list[Path] = []
     seen: set[Path] = set()
     pending = [top]
@@ -95,9 +109,10 @@ def _read(name: str) -> File:
 
 
 def _decode(data: bytes, name: str) -> File:
+    """Decode a file without the logs in it; the text is empty for other binary data."""
     if len(data) > MAX_FILE_BYTES:
         raise FileLimitError(
-            f"{name}: more than {MAX_FILE_BYTES >> 20} MiB; export fewer namespaces, without logs"
+            f"{name}: more than {MAX_FILE_BYTES // MIB} MiB; export fewer namespaces, without logs"
         )
     encoding = json.detect_encoding(data)
     # Only UTF-8 can be searched without a decoded copy.
@@ -114,7 +129,7 @@ def _decode(data: bytes, name: str) -> File:
 
 def _without_logs(data: bytes, encoding: str) -> bytes:
     """Remove logs, which may contain any bytes.  Their lines stay, so line numbers are right."""
-    rough = data.decode(encoding, "replace")
-    if _LOGS_START not in rough:
+    text = data.decode(encoding, "replace")
+    if _LOGS_START not in text:
         return data
-    return _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), rough).encode()
+    return _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), text).encode()

@@ -1,4 +1,8 @@
-"""The policies and workloads of products that Podwire does not emulate."""
+"""The policies and workloads of products that Podwire does not emulate.
+
+Their policies are not enforced.  It only matters which pods they may select, because the
+connections of those pods are reported as unknown.  When in doubt, a policy selects a pod.
+"""
 
 from __future__ import annotations
 
@@ -18,36 +22,42 @@ if TYPE_CHECKING:
 
 
 class _Policy(NamedTuple):
-    """The fields that select ``pods`` and ``namespaces``.  In ``root``, it is cluster-wide."""
+    """How a kind of policy selects its pods."""
 
-    namespaced: bool
+    namespaced: bool = True
+    # The fields of its spec with label selectors for pods and for namespaces, if it has any.
     pods: str = ""
-    root: str = ""
     namespaces: str = ""
+    # The namespace in which a policy applies to the whole cluster.
+    root: str = ""
 
 
 _POLICIES: Final = {
-    "CiliumNetworkPolicy.cilium.io": _Policy(True, "endpointSelector"),
-    "CiliumClusterwideNetworkPolicy.cilium.io": _Policy(False, "endpointSelector"),
-    "NetworkPolicy.crd.antrea.io": _Policy(True, "podSelector"),
-    "ClusterNetworkPolicy.crd.antrea.io": _Policy(False, "podSelector", "", "namespaceSelector"),
-    "AuthorizationPolicy.security.istio.io": _Policy(True, "selector", "istio-system"),
-    "PeerAuthentication.security.istio.io": _Policy(True, "selector", "istio-system"),
-    "Sidecar.networking.istio.io": _Policy(True, "workloadSelector", "istio-system"),
-    "Server.policy.linkerd.io": _Policy(True, "podSelector"),
-    "ServerAuthorization.policy.linkerd.io": _Policy(True),
-    "AuthorizationPolicy.policy.linkerd.io": _Policy(True),
-    "EgressNetwork.policy.linkerd.io": _Policy(True, root="linkerd-egress"),
-    "EgressFirewall.k8s.ovn.org": _Policy(True),
-    "UserDefinedNetwork.k8s.ovn.org": _Policy(True),
-    "ClusterUserDefinedNetwork.k8s.ovn.org": _Policy(False, namespaces="namespaceSelector"),
-    "EgressNetworkPolicy.network.openshift.io": _Policy(True),
-    "MultiNetworkPolicy.k8s.cni.cncf.io": _Policy(True, "podSelector"),
-    "FQDNNetworkPolicy.networking.gke.io": _Policy(True, "podSelector"),
-    "ApplicationNetworkPolicy.networking.k8s.aws": _Policy(True, "podSelector"),
-    "SecurityGroupPolicy.vpcresources.k8s.aws": _Policy(True, "podSelector"),
-    "MeshTrafficPermission.kuma.io": _Policy(False),
-    "ServiceIntentions.consul.hashicorp.com": _Policy(False),
+    "CiliumNetworkPolicy.cilium.io": _Policy(pods="endpointSelector"),
+    "CiliumClusterwideNetworkPolicy.cilium.io": _Policy(namespaced=False, pods="endpointSelector"),
+    "NetworkPolicy.crd.antrea.io": _Policy(pods="podSelector"),
+    "ClusterNetworkPolicy.crd.antrea.io": _Policy(
+        namespaced=False, pods="podSelector", namespaces="namespaceSelector"
+    ),
+    "AuthorizationPolicy.security.istio.io": _Policy(pods="selector", root="istio-system"),
+    "PeerAuthentication.security.istio.io": _Policy(pods="selector", root="istio-system"),
+    "Sidecar.networking.istio.io": _Policy(pods="workloadSelector", root="istio-system"),
+    "Server.policy.linkerd.io": _Policy(pods="podSelector"),
+    "ServerAuthorization.policy.linkerd.io": _Policy(),
+    "AuthorizationPolicy.policy.linkerd.io": _Policy(),
+    "EgressNetwork.policy.linkerd.io": _Policy(root="linkerd-egress"),
+    "EgressFirewall.k8s.ovn.org": _Policy(),
+    "UserDefinedNetwork.k8s.ovn.org": _Policy(),
+    "ClusterUserDefinedNetwork.k8s.ovn.org": _Policy(
+        namespaced=False, namespaces="namespaceSelector"
+    ),
+    "EgressNetworkPolicy.network.openshift.io": _Policy(),
+    "MultiNetworkPolicy.k8s.cni.cncf.io": _Policy(pods="podSelector"),
+    "FQDNNetworkPolicy.networking.gke.io": _Policy(pods="podSelector"),
+    "ApplicationNetworkPolicy.networking.k8s.aws": _Policy(pods="podSelector"),
+    "SecurityGroupPolicy.vpcresources.k8s.aws": _Policy(pods="podSelector"),
+    "MeshTrafficPermission.kuma.io": _Policy(namespaced=False),
+    "ServiceIntentions.consul.hashicorp.com": _Policy(namespaced=False),
 }
 _POLICY_NAME: Final = re.compile("net(work)?.*pol|(ingress|egress)(policy|firewall)", re.IGNORECASE)
 # Cilium's selectors may name a label's source, and have keys that are no labels of pods.
@@ -64,7 +74,7 @@ def policy_kind(obj: Object) -> ManifestKind | None:
     policy = _POLICIES.get(f"{kind}.{group_of(obj)}")
     if policy is None and _POLICY_NAME.search(kind):
         is_global = re.search("Cluster|Global|Admin", kind) or not namespace_of(obj)
-        policy = _Policy(not is_global)
+        policy = _Policy(namespaced=not is_global)
     if policy is None:
         return None
     read = functools.partial(_read_policy, policy)
@@ -72,16 +82,29 @@ def policy_kind(obj: Object) -> ManifestKind | None:
 
 
 def _read_policy(policy: _Policy, obj: Object) -> Reading:
-    specs = items(obj, "specs") + ([obj.get("spec")] if "spec" in obj or "specs" not in obj else [])
-    subjects = [each for spec in specs for each in items(spec, "appliedTo") or [spec]]
-    tests = [selection(dig(each, policy.pods), dig(each, policy.namespaces)) for each in subjects]
-    scope = "" if namespace_of(obj) == policy.root else namespace_of(obj)
+    """Return the reading of a policy that is not enforced, with a test for the pods it selects."""
+    tests = []
+    for subject in _subjects(obj):
+        tests.append(selection(dig(subject, policy.pods), dig(subject, policy.namespaces)))
+    is_cluster_wide = namespace_of(obj) in ("", policy.root)
 
     def selects(pod: Object, namespace_labels: Mapping[str, str]) -> bool:
-        is_in_scope = scope in ("", namespace_of(pod))
+        is_in_scope = is_cluster_wide or namespace_of(pod) == namespace_of(obj)
         return is_in_scope and any(test(pod, namespace_labels) for test in tests)
 
-    return Reading(None, (), [f"Podwire does not enforce the policies of {group_of(obj)}"], selects)
+    reason = f"Podwire does not enforce the policies of {group_of(obj)}"
+    return Reading(unenforced=[reason], selects=selects)
+
+
+def _subjects(obj: Object) -> list[Any]:
+    """Return the parts of a policy with its selectors; Cilium and Antrea can have several."""
+    specs = list(items(obj, "specs"))
+    if "spec" in obj or "specs" not in obj:
+        specs.append(obj.get("spec"))
+    subjects = []
+    for spec in specs:
+        subjects += items(spec, "appliedTo") or [spec]
+    return subjects
 
 
 def selection(pods: Any, namespaces: Any) -> Callable[[Object, Mapping[str, str]], bool]:
@@ -97,15 +120,22 @@ def selection(pods: Any, namespaces: Any) -> Callable[[Object, Mapping[str, str]
 
 
 def _selector(written: Any) -> Selector:
+    """Parse a selector without the terms that are not about labels; it then matches more pods."""
+    # Istio's Sidecar has this form.
     if labels := dig(written, "labels"):
         written = {"matchLabels": labels}
     try:
         parsed = from_label_selector(written)
     except (SelectorError, AttributeError, TypeError):
         parsed = None
-    terms = parsed.requirements if parsed else ()
-    plain = (term._replace(key=_SOURCE.sub("", term.key)) for term in terms)
-    return Selector(tuple(term for term in plain if not _NO_POD_LABEL.match(term.key)))
+    if not parsed:
+        return Selector(())
+    terms = []
+    for term in parsed.requirements:
+        key = _SOURCE.sub("", term.key)
+        if not _NO_POD_LABEL.match(key):
+            terms.append(term._replace(key=key))
+    return Selector(tuple(terms))
 
 
 def as_deployment(obj: Object) -> Object | None:
@@ -114,9 +144,8 @@ def as_deployment(obj: Object) -> Object | None:
     if name not in (_ROLLOUT, _DEPLOYMENT_CONFIG) or not isinstance(template, dict):
         return None
     spec = {key: obj["spec"].get(key) for key in ("replicas", "selector", "template")}
-    if name == _DEPLOYMENT_CONFIG and isinstance(
-        labels := dig(template, "metadata", "labels"), dict
-    ):
+    labels = dig(template, "metadata", "labels")
+    if name == _DEPLOYMENT_CONFIG and isinstance(labels, dict):
         spec["selector"] = {"matchLabels": spec["selector"] or dict(labels)}
         # OpenShift adds this label, and triggers fill in the images.
         labels.setdefault("deploymentconfig", dig(obj, "metadata", "name"))

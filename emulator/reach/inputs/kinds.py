@@ -20,6 +20,8 @@ from podwire.emulator.reach.inputs.model import group_of
 from podwire.emulator.reach.inputs.validation import is_exported, read_builtin, read_custom
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _BUILTIN: Final = (
@@ -39,17 +41,21 @@ MAX_CACHED_KINDS: Final = 1024
 @functools.cache
 def known_kinds() -> dict[tuple[str, str], ManifestKind]:
     """Return the kinds of Kubernetes and of the pod networks, by apiVersion and kind."""
-    found = []
-    for each in load_kinds():
-        other = _read_corefile if each.kind == "ConfigMap" else None
-        read = functools.partial(read_builtin, each) if each.kind in _BUILTIN else other
-        found.append(ManifestKind(each.group_version, each.kind, each.namespaced, read))
+    kinds = []
+    for resource in load_kinds():
+        read: Callable[[Object], Reading] | None = None
+        if resource.kind in _BUILTIN:
+            read = functools.partial(read_builtin, resource)
+        elif resource.kind == "ConfigMap":
+            read = _read_corefile
+        kinds.append(ManifestKind(resource.group_version, resource.kind, resource.namespaced, read))
     for policy in cluster_policies.RESOURCES:
         version = f"{policy.group}/{policy.version}"
-        found.append(_custom(ManifestKind(version, policy.kind, False, _read_cluster_policy)))
+        kind = ManifestKind(version, policy.kind, namespaced=False, read=_read_cluster_policy)
+        kinds.append(_custom(kind))
     for name in networks.NAMES:
-        found += map(_custom, networks.find(name).manifest_kinds())
-    return {(each.api_version, each.kind): each for each in found}
+        kinds += map(_custom, networks.find(name).manifest_kinds())
+    return {(kind.api_version, kind.kind): kind for kind in kinds}
 
 
 def kind_of(obj: Object) -> ManifestKind | str | None:
@@ -63,7 +69,7 @@ def kind_of(obj: Object) -> ManifestKind | str | None:
         return _custom(policy) if policy else None
     if meant.kind != kind:
         return f"kind: {version} has no kind {kind}; did you mean {meant.kind}?"
-    is_same_group = group_of(obj) == meant.api_version.rpartition("/")[0]
+    is_same_group = group_of(obj) == _group(meant.api_version)
     if is_exported(obj) and is_same_group and not kind.endswith("Policy"):
         return meant  # The dump of an older cluster; its fields are checked as usual.
     return f"apiVersion: {version} has no kind {kind}; use {meant.api_version}"
@@ -71,25 +77,38 @@ def kind_of(obj: Object) -> ManifestKind | str | None:
 
 @functools.lru_cache(MAX_CACHED_KINDS)
 def _meant(version: str, kind: str) -> ManifestKind | None:
-    """Return the relevant kind that an unknown one is a mistake for."""
-    group = version.rpartition("/")[0]
-    groups = {each: each.api_version.rpartition("/")[0] for each in known_kinds().values()}
-    # The group of a custom resource has a dot.
-    is_foreign = "." in group and group not in groups.values()
-    near = [each for each in groups if not is_foreign or _likeness(group, groups[each]) >= _NEAR]
-
-    def rank(each: ManifestKind) -> tuple[float, float]:
-        return _likeness(kind, each.kind), _likeness(version, each.api_version)
-
-    best = max(near, key=rank, default=None)
-    if best is None or (best.kind == kind and best.read is None):
+    """Return the known kind that an unknown one is a mistake for, unless that cannot matter."""
+    group = _group(version)
+    candidates = list(known_kinds().values())
+    # The group of a custom resource has a dot.  It is a mistake only for a similar group.
+    if "." in group and all(_group(known.api_version) != group for known in candidates):
+        candidates = [
+            known for known in candidates if _likeness(group, _group(known.api_version)) >= _NEAR
+        ]
+    if not candidates:
         return None
-    is_mistake = group in _COMPLETE or (best.read is not None and rank(best)[0] >= _NEAR)
-    return best if is_mistake else None
+
+    def resemblance(known: ManifestKind) -> tuple[float, float]:
+        return _likeness(kind, known.kind), _likeness(version, known.api_version)
+
+    nearest = max(candidates, key=resemblance)
+    is_relevant = nearest.read is not None
+    if nearest.kind == kind and not is_relevant:
+        return None
+    if group in _COMPLETE or (is_relevant and _likeness(kind, nearest.kind) >= _NEAR):
+        return nearest
+    return None
+
+
+def _group(api_version: str) -> str:
+    return api_version.rpartition("/")[0]
 
 
 def _custom(kind: ManifestKind) -> ManifestKind:
-    return kind._replace(read=functools.partial(read_custom, kind.read)) if kind.read else kind
+    """Return a custom resource's kind, extended to validate an object's metadata first."""
+    if kind.read is None:
+        return kind
+    return kind._replace(read=functools.partial(read_custom, kind.read))
 
 
 def _likeness(one: str, other: str) -> float:
@@ -107,18 +126,28 @@ def _read_corefile(obj: Object) -> Reading:
 
 
 def _read_cluster_policy(obj: Object) -> Reading:
-    found = []
-    for path in unknown_fields(obj, SCHEMAS[obj["kind"]]):
-        schema = SCHEMAS[obj["kind"]]
-        for step in path[:-1]:
-            schema = dig(schema, *(("items",) if isinstance(step, int) else ("properties", step)))
-        found.append(unknown_field(dotted(path), str(path[-1]), dig(schema, "properties") or ()))
+    """Validate a cluster-wide policy, and note which of its peers are not enforced."""
+    schema = SCHEMAS[obj["kind"]]
+    problems = []
+    for path in unknown_fields(obj, schema):
+        problems.append(unknown_field(dotted(path), str(path[-1]), _fields_at(schema, path[:-1])))
     # An error without a field next to others only notes that further rules were not checked.
     invalid = errors(obj)
-    found += [str(each) for each in invalid if each.field != "<nil>"] or [e.detail for e in invalid]
-    if found:
-        return Reading(problems=found)
+    with_field = [str(error) for error in invalid if error.field != "<nil>"]
+    problems += with_field or [error.detail for error in invalid]
+    if problems:
+        return Reading(problems=problems)
     subject = dig(obj, "spec", "subject")
     namespaces = dig(subject, "namespaces") or dig(subject, "pods", "namespaceSelector")
     selects = foreign.selection(dig(subject, "pods", "podSelector"), namespaces)
-    return Reading(obj, (), unenforced(obj), selects, omissions(obj))
+    return Reading(obj, unenforced=unenforced(obj), selects=selects, warnings=omissions(obj))
+
+
+def _fields_at(schema: Object, path: Sequence[str | int]) -> list[str]:
+    """Return the names of the fields that a schema allows in the mapping at a path."""
+    for step in path:
+        if isinstance(step, int):
+            schema = dig(schema, "items")
+        else:
+            schema = dig(schema, "properties", step)
+    return list(dig(schema, "properties") or ())

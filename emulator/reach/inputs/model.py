@@ -57,8 +57,9 @@ class Inputs:
 
     def of_kind(self, kind: str, group: str | None = None) -> list[Object]:
         """Return the objects of a kind, of any API group unless ``group`` is given."""
-        return [
-            each.object
-            for each in self.documents
-            if each.object["kind"] == kind and group in (None, group_of(each.object))
-        ]
+        objects = []
+        for document in self.documents:
+            obj = document.object
+            if obj["kind"] == kind and (group is None or group == group_of(obj)):
+                objects.append(obj)
+        return objects

@@ -1,4 +1,9 @@
-"""Reads files, directories, standard input and objects into ``Inputs``."""
+"""Reads files, directories, standard input and objects into ``Inputs``.
+
+Users pass whole directories and shell patterns, so a file that is no manifest is skipped.  In a
+manifest, however, every mistake is an error: a policy that is silently left out would give a wrong
+report.  All errors are collected, so that the user can correct them together.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,14 @@ MAX_ERRORS: Final = 20
 MAX_ERROR_LENGTH: Final = 700
 # Reading stops after so many errors.
 MAX_COUNTED_ERRORS: Final = 1000
-_HEADER: Final = {"apiVersion": str, "kind": str, "metadata": dict}
+# The fields that every object has, with their types.
+_HEADER: Final = (
+    ("apiVersion", str, "a string"),
+    ("kind", str, "a string"),
+    ("metadata", dict, "a mapping"),
+)
+# The API server keeps this much of generateName, and appends five random characters.
+_MAX_NAME_PREFIX: Final = 58
 _HOOK: Final = ("metadata", "annotations", "helm.sh/hook")
 
 
@@ -41,7 +53,18 @@ class _StopReadingError(Exception):
     """The input exceeds a limit, so there is no use in reading the rest."""
 
 
-class _Entry(NamedTuple):
+class _Key(NamedTuple):
+    """What identifies an object; the documents of the result have this order."""
+
+    kind: str
+    namespace: str
+    name: str
+    group: str
+
+
+class _Accepted(NamedTuple):
+    """A valid object as it was written, the result of its validation, and its FILE:LINE."""
+
     written: Object
     reading: Reading
     origin: str
@@ -65,10 +88,14 @@ def read(sources: Sequence[Source], *, namespace: str = "default") -> Inputs:
 
 
 class _Reader:
+    """Collects the objects, warnings and errors of all sources."""
+
     def __init__(self, namespace: str) -> None:
         self._namespace = namespace
-        self._entries: dict[tuple[str, ...], _Entry] = {}
-        self._of_source: dict[tuple[str, ...], _Entry] = {}
+        self._accepted: dict[_Key, _Accepted] = {}
+        # The objects of the current source, within which a repeated name draws a warning.
+        self._of_source: dict[_Key, _Accepted] = {}
+        # How many names were generated from each prefix.
         self._generated: Counter[tuple[str, ...]] = Counter()
         self._skipped_kinds: Counter[str] = Counter()
         self._skipped_files: list[str] = []
@@ -76,11 +103,12 @@ class _Reader:
         self._exceeded: list[str] = []
         self._warnings: list[str] = []
         self._errors: list[str] = []
-        self._error_count = self._objects = 0
+        self._error_count = self._object_count = 0
         self._budget = capacity.new_budget()
         self._census = capacity.Census()
 
     def report(self, error: str) -> None:
+        """Record an error, and continue."""
         self._error_count += 1
         if len(self._errors) < MAX_ERRORS:
             self._errors.append(printable(error[:MAX_ERROR_LENGTH]))
@@ -97,7 +125,8 @@ class _Reader:
         return UsageError("\n".join(lines))
 
     def read_source(self, source: Source, number: int) -> None:
-        before = self._objects, self._error_count
+        """Read the source at a position; raises UsageError if it must have objects but has none."""
+        counts_before = self._object_count, self._error_count
         exceeded_before = len(self._exceeded)
         if isinstance(source, Mapping):
             label, needs_objects = f"<object {number}>", True
@@ -110,24 +139,30 @@ class _Reader:
             needs_objects = path == STDIN or is_directory
             for file in files.read(path):
                 self._read_file(file, is_named=not is_directory)
-        self._entries |= self._of_source
+        self._accepted |= self._of_source
         self._of_source = {}
-        if needs_objects and before == (self._objects, self._error_count):
-            reason = f"{label}: no Kubernetes objects found in YAML or JSON"
-            is_too_large = len(self._exceeded) > exceeded_before
-            raise UsageError(self._exceeded.pop() if is_too_large else reason)
+        if needs_objects and counts_before == (self._object_count, self._error_count):
+            if len(self._exceeded) > exceeded_before:
+                raise UsageError(self._exceeded.pop())
+            raise UsageError(f"{label}: no Kubernetes objects found in YAML or JSON")
 
     def finish(self) -> Inputs:
-        entries = [self._entries[key] for key in sorted(self._entries)]
-        present = {key[:3] for key in self._entries}
-        for each in entries:
-            title = f"{each.origin}: {_title(each.written)}"
-            self._warnings += [f"{title}: {warning}" for warning in each.reading.warnings]
-            if each.reading.original:
-                kind, name = each.reading.original
-                if (kind, namespace_of(each.written), name) not in present:
+        """Return what was read; raises UsageError if there was any error, or nothing usable."""
+        present = {(key.kind, key.namespace, key.name) for key in self._accepted}
+        documents, unenforced = [], []
+        for key in sorted(self._accepted):
+            entry = self._accepted[key]
+            title = f"{entry.origin}: {_title(entry.written)}"
+            for warning in entry.reading.warnings:
+                self._warnings.append(f"{title}: {warning}")
+            if entry.reading.original:
+                kind, name = entry.reading.original
+                if (kind, namespace_of(entry.written), name) not in present:
                     self.report(f"{title}: this is generated from the {kind} {name}; add that one")
-        documents = [Document(e.reading.object, e.origin) for e in entries if e.reading.object]
+            if entry.reading.object:
+                documents.append(Document(entry.reading.object, entry.origin))
+            if entry.reading.unenforced:
+                unenforced.append(_unenforced(entry))
         for message in self._exceeded:
             # Among usable files, this may be a data file that a shell pattern has matched.
             if documents:
@@ -138,12 +173,13 @@ class _Reader:
             raise self.failure()
         if not documents:
             raise UsageError("the input has no workload, Service or policy that Podwire can use")
+        kind_counts = sorted(self._skipped_kinds.items())
         return Inputs(
-            tuple(documents),
-            tuple(_unenforced(each) for each in entries if each.reading.unenforced),
-            tuple(map(printable, self._skipped_files)),
-            {printable(kind): count for kind, count in sorted(self._skipped_kinds.items())},
-            tuple(map(printable, self._warnings)),
+            documents=tuple(documents),
+            unenforced=tuple(unenforced),
+            skipped_files=tuple(map(printable, self._skipped_files)),
+            skipped_kinds={printable(kind): count for kind, count in kind_counts},
+            warnings=tuple(map(printable, self._warnings)),
         )
 
     def _read_file(self, file: files.File, *, is_named: bool) -> None:
@@ -153,13 +189,13 @@ class _Reader:
         """
         name, budget = file.name, copy.copy(self._budget)
         reader = Reader(file.text, budget)
-        objects_before = self._objects
+        objects_before = self._object_count
         try:
             is_manifest = self._read_entries(name, reader)
         except ManifestError as error:
             is_too_large = isinstance(error, TooLargeError)
             looks_like = files.has_api_version if is_too_large else files.looks_like_manifest
-            is_manifest = self._objects > objects_before or looks_like(reader.text)
+            is_manifest = self._object_count > objects_before or looks_like(reader.text)
             message = f"{name}:{error.place.line}: {error.problem}"
             if is_manifest and is_too_large:
                 raise _StopReadingError(message) from None
@@ -172,7 +208,8 @@ class _Reader:
             return
         self._budget = budget
         self._warnings += file.warnings
-        self._warnings += [f"{name}:{place.line}: {text}" for place, text in reader.warnings.found]
+        for place, text in reader.warnings.found:
+            self._warnings.append(f"{name}:{place.line}: {text}")
 
     def _read_entries(self, name: str, reader: Reader) -> bool:
         """Check and store a file's objects; return whether it is a manifest."""
@@ -190,16 +227,19 @@ class _Reader:
         return is_manifest or reader.has_lists
 
     def _check_all(self, name: str, reader: Reader, entries: Sequence[Entry]) -> None:
+        """Add the objects of a file, and report each problem with the line of its field."""
         for value, place in entries:
-            self._objects += 1
+            self._object_count += 1
             origin = f"{name}:{place.line}"
             try:
                 problems = _header_problems(value) or self._add(value, origin)
             except RecursionError:
                 problems = ["nested too deeply"]
             for problem in problems:
-                field = problem.partition(": ")[0] if self._error_count < MAX_ERRORS else ""
-                line = line_of(reader.text, place, field) if field else place.line
+                line, field = place.line, problem.partition(": ")[0]
+                # Finding the line is slow, and needless for an error that is only counted.
+                if field and self._error_count < MAX_ERRORS:
+                    line = line_of(reader.text, place, field)
                 self.report(f"{name}:{line}: {_title(value)}: {problem}")
             if self._error_count > MAX_COUNTED_ERRORS:
                 raise _StopReadingError(f"{origin}: stopped reading; correct these errors first")
@@ -212,11 +252,12 @@ class _Reader:
         kind = kinds.kind_of(obj)
         if isinstance(kind, str):
             return [kind]
-        hooks = str(dig(obj, *_HOOK)).split(",")
-        is_test = all(hook.strip().startswith("test") for hook in hooks)
-        if kind is None or kind.read is None or is_test:
-            self._skipped_kinds[obj["kind"] + (" (Helm test)" if is_test else "")] += 1
-            if not is_test and items(obj, "spec", "template", "spec", "containers"):
+        if _is_helm_test(obj):
+            self._skipped_kinds[f"{obj['kind']} (Helm test)"] += 1
+            return ()
+        if kind is None or kind.read is None:
+            self._skipped_kinds[obj["kind"]] += 1
+            if items(obj, "spec", "template", "spec", "containers"):
                 self._warnings.append(f"{origin}: the pods of {_title(obj)} are left out")
             return ()
         obj["apiVersion"] = kind.api_version
@@ -225,24 +266,27 @@ class _Reader:
         if reading == Reading():
             self._skipped_kinds[obj["kind"]] += 1
         elif not reading.problems:
-            self._store(_Entry(obj, reading, printable(origin)))
+            self._store(_Accepted(obj, reading, printable(origin)))
         return reading.problems
 
     def _complete_metadata(self, obj: Object, *, namespaced: bool) -> None:
+        """Give an object the namespace and the name that it would get in a cluster."""
         metadata = obj["metadata"]
         if not namespaced:
             metadata.pop("namespace", None)
         elif metadata.get("namespace") in (None, ""):
             metadata["namespace"] = self._namespace
-        if not metadata.get("name") and isinstance(prefix := metadata.get("generateName"), str):
+        if not metadata.get("name") and isinstance(metadata.get("generateName"), str):
             # A number in place of the five random characters keeps runs comparable.
-            key = obj["kind"], namespace_of(obj), prefix[:58]
+            prefix = metadata["generateName"][:_MAX_NAME_PREFIX]
+            key = obj["kind"], namespace_of(obj), prefix
             self._generated[key] += 1
-            metadata["name"] = f"{key[2]}{self._generated[key]:05}"
+            metadata["name"] = f"{prefix}{self._generated[key]:05}"
 
-    def _store(self, entry: _Entry) -> None:
+    def _store(self, entry: _Accepted) -> None:
+        """Keep an object, in place of an earlier one with the same name."""
         obj = entry.reading.object or entry.written
-        key = obj["kind"], namespace_of(obj), name_of(obj), group_of(obj)
+        key = _Key(obj["kind"], namespace_of(obj), name_of(obj), group_of(obj))
         if earlier := self._of_source.get(key):
             # Helm creates a hook separately, and the regular object is the one that stays.
             was_hook, is_hook = dig(earlier.written, *_HOOK), dig(obj, *_HOOK)
@@ -259,42 +303,70 @@ class _Reader:
 
 
 def _as_json(obj: Mapping[str, Any], label: str) -> str:
+    """Return a Python object as text, so that it is read like a file; raises UsageError."""
+
+    def converted(value: object) -> object:
+        return dict(value) if isinstance(value, Mapping) else str(value)
+
     try:
-        return json.dumps(obj, default=lambda v: dict(v) if isinstance(v, Mapping) else str(v))
+        return json.dumps(obj, default=converted)
     except (TypeError, ValueError, RecursionError) as error:
         raise UsageError(f"{label}: {error}") from None
+
+
+def _is_helm_test(obj: Object) -> bool:
+    """Return whether Helm creates an object only for ``helm test``."""
+    hooks = str(dig(obj, *_HOOK)).split(",")
+    return all(hook.strip().startswith("test") for hook in hooks)
 
 
 def _is_manifest(value: Any) -> bool:
     """Return whether a value has enough of an object's outline, even if a part is wrong."""
     if not isinstance(value, dict):
         return False
+    if (str(value.get("apiVersion")), str(value.get("kind"))) in kinds.known_kinds():
+        return True
     keys = {key.lower() for key in value}
-    header = len(keys & {"apiversion", "kind"})
-    body = bool(dig(value, "metadata", "name")) + bool(keys & {"spec", "items"})
-    is_known = (str(value.get("apiVersion")), str(value.get("kind"))) in kinds.known_kinds()
-    return is_known or (body > 0 and header + body > 1)
+    has_header = bool(keys & {"apiversion", "kind"})
+    has_name = bool(dig(value, "metadata", "name"))
+    has_content = bool(keys & {"spec", "items"})
+    return [has_header, has_name, has_content].count(True) >= 2
 
 
 def _header_problems(value: Any) -> list[str]:
+    """Return the first reason why a value is not a Kubernetes object, if there is one."""
     if not isinstance(value, dict):
         return ["this is no Kubernetes object; remove it from the file"]
-    for key, wanted in _HEADER.items():
-        if not value.get(key) or not isinstance(value[key], wanted):
-            typo = next((each for each in value if is_typo(each, key)), None)
-            expected = f"{key}: {'a string' if wanted is str else 'a mapping'} is required"
-            return [f"{typo}: unknown field; did you mean {key}?" if typo else expected]
-    return ["items: a list is required"] if value["kind"] == "List" else []
+    for key, required_type, type_name in _HEADER:
+        if value.get(key) and isinstance(value[key], required_type):
+            continue
+        for written in value:
+            if is_typo(written, key):
+                return [f"{written}: unknown field; did you mean {key}?"]
+        return [f"{key}: {type_name} is required"]
+    # The items of a valid list arrive one by one.
+    if value["kind"] == "List":
+        return ["items: a list is required"]
+    return []
 
 
 def _title(value: Any) -> str:
     """Return ``KIND NAMESPACE/NAME``, as far as these are strings."""
-    parts = dig(value, "kind"), dig(value, "metadata", "namespace"), dig(value, "metadata", "name")
-    kind, *names = (each if isinstance(each, str) else "" for each in parts)
-    return f"{kind or 'document'} {'/'.join(filter(None, names))}".rstrip()
+
+    def text_at(*path: str) -> str:
+        text = dig(value, *path)
+        return text if isinstance(text, str) else ""
+
+    names = filter(None, (text_at("metadata", "namespace"), text_at("metadata", "name")))
+    return f"{text_at('kind') or 'document'} {'/'.join(names)}".rstrip()
 
 
-def _unenforced(entry: _Entry) -> Unenforced:
-    obj, reason = entry.written, printable("; ".join(entry.reading.unenforced))
-    kind, selects = printable(obj["kind"]), entry.reading.selects
-    return Unenforced(kind, namespace_of(obj), name_of(obj), entry.origin, reason, selects)
+def _unenforced(entry: _Accepted) -> Unenforced:
+    return Unenforced(
+        kind=printable(entry.written["kind"]),
+        namespace=namespace_of(entry.written),
+        name=name_of(entry.written),
+        origin=entry.origin,
+        reason=printable("; ".join(entry.reading.unenforced)),
+        selects=entry.reading.selects,
+    )

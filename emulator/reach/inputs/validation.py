@@ -45,8 +45,10 @@ _TYPE_NAMES: Final = {
 
 def is_exported(obj: Object) -> bool:
     """Return whether an object comes from a cluster, whose API server has accepted it."""
-    marks = (dig(obj, "metadata", key) for key in ("uid", "resourceVersion", "ownerReferences"))
-    return any(marks) or bool(dig(obj, "status", "phase"))
+    for key in ("uid", "resourceVersion", "ownerReferences"):
+        if dig(obj, "metadata", key):
+            return True
+    return bool(dig(obj, "status", "phase"))
 
 
 def read_builtin(resource: ResourceType, obj: Object) -> Reading:
@@ -57,28 +59,36 @@ def read_builtin(resource: ResourceType, obj: Object) -> Reading:
     if fields.problems:
         return Reading(problems=fields.problems)
     drop_nulls(obj)
-    # People remove what is private from a dump before they share it.
-    for number, container in enumerate(items(obj, "spec", "containers") if is_dump else ()):
-        container.setdefault("name", f"container-{number}")
-    trial = copy_json(obj)
-    assigned = {
-        "uid": "0",
-        "creationTimestamp": "",
-        **({"resourceVersion": "1"} if is_dump else {}),
-    }
-    trial["metadata"] = assigned | trial["metadata"]
-    trial.pop("status", None)
+    if is_dump:
+        # People remove what is private from a dump before they share it.
+        for number, container in enumerate(items(obj, "spec", "containers")):
+            container.setdefault("name", f"container-{number}")
+    trial = _as_stored(obj, is_dump=is_dump)
     try:
         strict.check(trial, resource.schema, shapes(), strict=False)
         lifecycle.complete_create(resource, trial)
     except lifecycle.InvalidObjectError as error:
         # The rules for the dropped parts of another release are not known.
         is_lenient = is_dump or fields.has_new
-        found = [each for each in error.found if not (is_lenient and _DROPPED.search(each.field))]
-        return Reading(obj, [str(each) for each in found])
+        problems = []
+        for field_error in error.found:
+            if not (is_lenient and _DROPPED.search(field_error.field)):
+                problems.append(str(field_error))
+        return Reading(obj, problems)
     except (StatusError, strict.DecodeError) as error:
         return Reading(problems=[f"spec: {error}"])
     return Reading(obj)
+
+
+def _as_stored(obj: Object, *, is_dump: bool) -> Object:
+    """Return a copy without status, and with the metadata that the API server would assign."""
+    assigned = {"uid": "0", "creationTimestamp": ""}
+    if is_dump:
+        assigned["resourceVersion"] = "1"
+    copy: Object = copy_json(obj)
+    copy["metadata"] = assigned | copy["metadata"]
+    copy.pop("status", None)
+    return copy
 
 
 def read_custom(read: Callable[[Object], Reading], obj: Object) -> Reading:
@@ -88,45 +98,57 @@ def read_custom(read: Callable[[Object], Reading], obj: Object) -> Reading:
     if fields.problems:
         return Reading(problems=fields.problems)
     namespaced = "namespace" in drop_nulls(obj["metadata"])
-    found = check_metadata(
+    errors = check_metadata(
         obj, namespaced=namespaced, name_check=dns1123_subdomain, is_builtin=False
     )
-    return Reading(problems=[str(each) for each in found]) if found else read(obj)
+    if errors:
+        return Reading(problems=list(map(str, errors)))
+    return read(obj)
 
 
 class _Fields:
-    """Collects all unknown fields and wrong types, each with its full path."""
+    """Collects all unknown fields and wrong types, each with its full path.
+
+    A type is a code of ``shapes``: ``@NAME`` is a struct, ``[CODE`` a list, ``{CODE`` a mapping,
+    and one letter a scalar, such as ``s`` for a string or ``q`` for a quantity.
+    """
 
     def __init__(self, *, allows_new: bool) -> None:
         self._allows_new = allows_new
+        # Whether a field was removed because it may come from a newer release.
         self.has_new = False
         self.problems: list[str] = []
 
     def check(self, value: Any, code: str, path: str) -> None:
-        """Check a value against a type code of ``shapes``."""
-        head = code[0]
-        allowed = (dict,) if head in "@{" else (list,) if head == "[" else SCALARS[code][1]
-        if type(value) not in allowed:
-            wanted, found = " or ".join(map(_TYPE_NAMES.__getitem__, allowed)), type(value)
-            hint = "; put it in quotes" if code == "s" and found not in (list, dict) else ""
-            self.problems.append(f"{path}: must be {wanted}, not {_TYPE_NAMES[found]}{hint}")
-        elif head == "@" and (shape := shapes().type(code[1:])):
-            self._struct(value, shape, path and f"{path}.")
-        elif head in "[{":
-            for slot in value if head == "{" else range(len(value)):
-                if value[slot] is None:
-                    value[slot] = zero(code[1:])
-                else:
-                    step = f".{slot}" if head == "{" else f"[{slot}]"
-                    self.check(value[slot], code[1:], path + step)
+        """Check a value against a type code."""
+        head, rest = code[0], code[1:]
+        if type(value) not in _python_types(code):
+            self.problems.append(f"{path}: {_wrong_type(value, code)}")
+        elif head == "@":
+            if shape := shapes().type(rest):
+                self._check_struct(value, shape, prefix=f"{path}." if path else "")
+        elif head == "{":
+            for key in value:
+                self._check_member(value, key, rest, f"{path}.{key}")
+        elif head == "[":
+            for index in range(len(value)):
+                self._check_member(value, index, rest, f"{path}[{index}]")
         elif code == "q":
             try:
                 quantity.canonical(str(value))
             except UsageError as error:
                 self.problems.append(f"{path}: {error}")
 
-    def _struct(self, obj: Object, shape: TypeShape, prefix: str) -> None:
+    def _check_member(self, container: Any, slot: str | int, code: str, path: str) -> None:
+        """Check a member of a list or a mapping; as in Go, null becomes the type's zero value."""
+        if container[slot] is None:
+            container[slot] = zero(code)
+        else:
+            self.check(container[slot], code, path)
+
+    def _check_struct(self, obj: Object, shape: TypeShape, prefix: str) -> None:
         for key, value in list(obj.items()):
+            # Most values are null, or scalars of exactly the right type.
             if (value is None and key in shape.codes) or type(value) is shape.exact.get(key):
                 continue
             if key in shape.codes:
@@ -138,8 +160,26 @@ class _Fields:
                 self.problems.append(unknown_field(prefix + key, key, shape.codes))
 
     def _may_be_new(self, key: str, absent: set[str], path: str) -> bool:
+        """Return whether an unknown key can be ignored; ``absent`` are the unused known ones."""
         if path.partition(".")[0] == "status":
             return True
-        is_mistake = _ESSENTIAL.fullmatch(key) or any(is_typo(key, each) for each in absent)
+        is_mistake = _ESSENTIAL.fullmatch(key) or any(is_typo(key, known) for known in absent)
         parent = path.removesuffix(key)
         return not is_mistake and (self._allows_new or bool(_DROPPED.search(parent)))
+
+
+def _python_types(code: str) -> tuple[type, ...]:
+    """Return the types that a parsed value of a type code may have."""
+    if code[0] in "@{":
+        return (dict,)
+    if code[0] == "[":
+        return (list,)
+    return SCALARS[code][1]
+
+
+def _wrong_type(value: Any, code: str) -> str:
+    wanted = " or ".join(_TYPE_NAMES[allowed] for allowed in _python_types(code))
+    problem = f"must be {wanted}, not {_TYPE_NAMES[type(value)]}"
+    if code == "s" and not isinstance(value, list | dict):
+        problem += "; put it in quotes"
+    return problem

@@ -19,83 +19,122 @@ if TYPE_CHECKING:
 
 # GitHub rejects a longer comment than 65,536 characters; this is the share of one section.
 MAX_MARKDOWN_SECTION: Final = 12_000
+_TABLE_HEADER: Final = ("| | From | To | Ports | Remarks |", "|---|---|---|---|---|")
 
 
 def text(report: Reachability) -> str:
-    """Return the text, without a final newline."""
-    blocks = [
-        [f"{each.title}:", *(part for line in each.lines for part in _text_lines(line))]
-        for each in sections(report)
-    ]
-    blocks += [[each] for each in [summary(report)] if each]
-    return "\n\n".join("\n".join(map(printable, block)) for block in blocks)
+    """Return the report as plain text, without a final newline."""
+    blocks = []
+    for section in sections(report):
+        lines = [f"{section.title}:"]
+        for line in section.lines:
+            lines += _text_lines(line)
+        blocks.append("\n".join(map(printable, lines)))
+    if sentence := summary(report):
+        blocks.append(printable(sentence))
+    return "\n\n".join(blocks)
 
 
 def _text_lines(line: Line) -> Iterator[str]:
-    entry = f"{line.source} -> {line.target}: {line.ports}" if line.target else line.source
-    yield "  " + " ".join(filter(None, (line.mark, entry, line.remarks and f"({line.remarks})")))
+    entry = line.source
+    if line.target:
+        entry += f" -> {line.target}: {line.ports}"
+    yield "  " + _joined(" ", line.mark, entry, _in_parentheses(line.remarks))
     if line.cause:
         yield f"      Cause: {line.cause}"
 
 
+def _joined(separator: str, *parts: str) -> str:
+    """Join the parts that are not empty."""
+    return separator.join(filter(None, parts))
+
+
+def _in_parentheses(remarks: str) -> str:
+    return f"({remarks})" if remarks else ""
+
+
 def markdown(report: Reachability) -> str:
-    """Return GitHub's Markdown, without a final newline."""
-    blocks = [f"**{each}**" for each in [summary(report)] if each]
+    """Return the report in GitHub's Markdown, without a final newline."""
+    blocks = []
+    if sentence := summary(report):
+        blocks.append(f"**{sentence}**")
     for section in sections(report):
-        lines, size = list[str](), 0
-        for line in _markdown_lines(section):
-            if (size := size + len(line)) > MAX_MARKDOWN_SECTION:
-                shown = len(lines) - 2 * bool(section.lines[0].target)
-                lines.append(f"\n{len(section.lines) - shown:,} more are in the other formats.")
-                break
-            lines.append(line)
-        blocks += f"### {section.title}", "\n".join(lines)
+        blocks.append(f"### {section.title}")
+        blocks.append(_markdown_section(section))
     return "\n\n".join(blocks)
 
 
-def _markdown_lines(section: Section) -> Iterator[str]:
-    if not section.lines[0].target:
-        for each in section.lines:
-            parts = _code(each.source), each.remarks and f"({each.remarks})", _code(each.cause)
-            yield f"- {'<br>'.join(filter(None, parts))}"
-        return
-    yield from ("| | From | To | Ports | Remarks |", "|---|---|---|---|---|")
-    for each in section.lines:
-        remarks = "<br>".join(filter(None, (each.remarks, _code(each.cause))))
-        cells = each.mark, _code(each.source), _code(each.target), each.ports, remarks
-        yield "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+def _markdown_section(section: Section) -> str:
+    """Return a table of connections or a list of sentences, with as many entries as fit."""
+    lines: list[str] = []
+    format_line = _list_item
+    if section.lines[0].target:
+        lines += _TABLE_HEADER
+        format_line = _table_row
+    size = sum(map(len, lines))
+    for shown, line in enumerate(section.lines):
+        formatted = format_line(line)
+        size += len(formatted)
+        if size > MAX_MARKDOWN_SECTION:
+            lines.append(f"\n{len(section.lines) - shown:,} more are in the other formats.")
+            break
+        lines.append(formatted)
+    return "\n".join(lines)
+
+
+def _list_item(line: Line) -> str:
+    parts = _code(line.source), _in_parentheses(line.remarks), _code(line.cause)
+    return f"- {_joined('<br>', *parts)}"
+
+
+def _table_row(line: Line) -> str:
+    remarks = _joined("<br>", line.remarks, _code(line.cause))
+    cells = line.mark, _code(line.source), _code(line.target), line.ports, remarks
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
 def _code(words: str) -> str:
     """Return a code span, in which nothing is markup, a link or a mention."""
-    fence = "`" * (max(map(len, re.findall("`+", words)), default=0) + 1)
-    space = " " * ("`" in words)
+    if not words:
+        return ""
+    # The fence must be longer than any run of backticks inside, and must not touch one.
+    longest_run = max(map(len, re.findall("`+", words)), default=0)
+    fence = "`" * (longest_run + 1)
+    padding = " " if longest_run else ""
     # A backslash before a bar would undo the bar's escape in a table.
     words = printable(words).replace("\\|", "\\ |")
-    return words and f"{fence}{space}{words}{space}{fence}"
+    return f"{fence}{padding}{words}{padding}{fence}"
 
 
 def document(report: Reachability) -> dict[str, Any]:
     """Return the JSON document; ``diff`` is null unless two states were compared."""
-    diff = {"opened": report.opened, "closed": report.closed}
+    diff = None
+    if report.is_diff:
+        diff = {
+            "opened": list(map(_connection, report.opened)),
+            "closed": list(map(_connection, report.closed)),
+        }
     return {
         "ok": report.ok,
-        "connections": [*map(_connection, report.connections)],
-        "diff": {k: [*map(_connection, v)] for k, v in diff.items()} if report.is_diff else None,
-        "flows": [{**asdict(each), "ok": each.ok} for each in report.flows],
-        "findings": [*map(asdict, report.findings)],
-        "notes": [*report.notes],
-        "names": [*report.names],
+        "connections": list(map(_connection, report.connections)),
+        "diff": diff,
+        "flows": [{**asdict(flow), "ok": flow.ok} for flow in report.flows],
+        "findings": list(map(asdict, report.findings)),
+        "notes": list(report.notes),
+        "names": list(report.names),
     }
 
 
-def _connection(each: Connection) -> dict[str, Any]:
+def _connection(connection: Connection) -> dict[str, Any]:
+    ports = {}
+    for protocol, spans in connection.ports.items():
+        ports[protocol] = [[first, last] for first, last in spans]
     return {
-        "source": each.source,
-        "target": each.target,
-        "addresses": address_spans(each.addresses),
-        "ports": {protocol: [*map(list, spans)] for protocol, spans in each.ports.items()},
-        "verdict": each.verdict,
-        "depends_on_plugin": each.depends_on_plugin,
-        "cause": each.cause,
+        "source": connection.source,
+        "target": connection.target,
+        "addresses": address_spans(connection.addresses),
+        "ports": ports,
+        "verdict": connection.verdict,
+        "depends_on_plugin": connection.depends_on_plugin,
+        "cause": connection.cause,
     }

@@ -1,21 +1,26 @@
-"""Draws the workloads on a circle, with an arrow for each connection, as SVG or in a web page."""
+"""Draws the workloads on a circle, with an arrow for each connection, as SVG or in a web page.
+
+The origin is the center of the circle, and lengths are in pixels.  Each workload is grouped with
+the arrows that leave it, so that ``picture.css`` can highlight these without a script.
+"""
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections import defaultdict
 from importlib import resources
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.markup import markup, svg_file
 from podwire.emulator.reach.core.ranges import Ranges, ports_text, union
-from podwire.emulator.reach.core.report import OUTSIDE
+from podwire.emulator.reach.core.report import OUTSIDE, without_addresses
 from podwire.emulator.reach.output.sections import sections, summary
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from podwire.emulator.reach.core.report import Connection
     from podwire.emulator.reach.output.sections import Section
@@ -27,26 +32,86 @@ MAX_ARROWS: Final = 2000
 MAX_PORTS_TEXT: Final = 28
 # Up to this many names are horizontal; more are written along the radius.
 MAX_HORIZONTAL: Final = 16
+# The kinds of arrows, the most important one first; each is a class in picture.css.
 _KINDS: Final = ("closed", "opened", "unknown", "limited", "open")
 _CHARACTER_WIDTH: Final = 7.4
+_MIN_RADIUS: Final = 220.0
+# The length of the arc between two workloads, which depends on the direction of their names.
+_RADIAL_SPACING: Final = 34
+_HORIZONTAL_SPACING: Final = 130
+# The space beyond the longest name, and above and below a circle with horizontal names.
+_PADDING: Final = 30
+_VERTICAL_MARGIN: Final = 40
+_LEGEND_HEIGHT: Final = 30
+# From the center of a dot to its name.
+_LABEL_OFFSET: Final = 12
+# How far an arrow bends sideways, relative to its length: at least, and for each further kind.
+_MIN_BEND: Final = 0.08
+_BEND_PER_KIND: Final = 0.05
 
-Point = tuple[float, float]
-Arrows = dict[tuple[str, str, str], list["Connection"]]
+
+class _Point(NamedTuple):
+    x: float
+    y: float
+
+
+class _Arrow(NamedTuple):
+    """What the connections that are drawn as one arrow have in common."""
+
+    kind: str
+    source: str
+    target: str
+
+
+class _Circle:
+    """The positions of the names, which run clockwise from the top."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self.is_radial = len(names) > MAX_HORIZONTAL
+        step = math.tau / max(len(names), 1)
+        spacing = _RADIAL_SPACING if self.is_radial else _HORIZONTAL_SPACING
+        self._radius = max(_MIN_RADIUS, spacing / step)
+        self._angles = {}
+        for index, name in enumerate(names):
+            self._angles[name] = step * (index + 0.5) - math.pi / 2
+
+    def point(self, name: str) -> _Point:
+        angle = self._angles[name]
+        return _Point(self._radius * math.cos(angle), self._radius * math.sin(angle))
+
+    def is_left(self, name: str) -> bool:
+        """Return whether a name is on the left half, where its text ends at its dot."""
+        return self.point(name).x < -1
+
+    def rotation(self, name: str) -> float:
+        """Return the angle of a name's text in degrees, such that it is never upside down."""
+        if not self.is_radial:
+            return 0
+        degrees = math.degrees(self._angles[name])
+        return degrees - 180 if self.is_left(name) else degrees
+
+    def corner(self) -> _Point:
+        """Return the lower right corner of the picture without its legend."""
+        margin = _PADDING + _CHARACTER_WIDTH * max([MAX_PORTS_TEXT, *map(len, self._angles)])
+        vertical_margin = margin if self.is_radial else _VERTICAL_MARGIN
+        return _Point(self._radius + margin, self._radius + vertical_margin)
 
 
 def svg(report: Reachability) -> str:
-    """Return an SVG file."""
+    """Return the picture as an SVG file."""
     return svg_file(_scene(report), _css())
 
 
 def html(report: Reachability) -> str:
-    """Return a web page."""
+    """Return a web page with the picture, and the report's sections as tables."""
     policy = "default-src 'none'; style-src 'unsafe-inline'"
     head = (
         f'<meta charset="utf-8"><meta http-equiv="Content-Security-Policy" content="{policy}">'
         f"<title>podwire reach</title><style>{_css()}</style>"
     )
-    parts = (part for each in sections(report) for part in _section(each))
+    parts = []
+    for section in sections(report):
+        parts += [element("h2", section.title), _table(section)]
     body = element("body", element("h1", summary(report)), _scene(report), *parts)
     return f'<!doctype html>\n<html lang="en"><head>{head}</head>{markup(body)}</html>\n'
 
@@ -55,107 +120,152 @@ def _css() -> str:
     return resources.files(__package__).joinpath("picture.css").read_text(encoding="utf-8")
 
 
-def _section(section: Section) -> Iterator[Element]:
-    columns = [any(cells) for cells in zip(*section.lines, strict=True)]
-    rows = (
-        element(
-            "tr",
-            *(
-                element("td", printable(e))
-                for e, is_used in zip(line, columns, strict=True)
-                if is_used
-            ),
-        )
-        for line in section.lines
-    )
-    yield from (element("h2", section.title), element("table", *rows))
+def _table(section: Section) -> Element:
+    """Return a table without the columns that are empty in all lines."""
+    is_column_used = [any(column) for column in zip(*section.lines, strict=True)]
+    rows = []
+    for line in section.lines:
+        cells = [
+            element("td", printable(text)) for text in itertools.compress(line, is_column_used)
+        ]
+        rows.append(element("tr", *cells))
+    return element("table", *rows)
 
 
-def _arrows(report: Reachability) -> Arrows:
-    """Group the connections by kind and ends; an open Service is not drawn."""
-    kinds = {"open": "open", "unknown": "unknown"}
-    rows = [("closed", each) for each in report.closed] + [("opened", e) for e in report.opened]
-    opened = {*report.opened}
-    rows += ((kinds.get(e.verdict, "limited"), e) for e in report.connections if e not in opened)
-    found: Arrows = defaultdict(list)
-    for kind, each in rows:
-        source, target = (name.partition(" ")[0] for name in (each.source, each.target))
-        if source != target and ("/service/" not in target or kind not in ("open", "unknown")):
-            found[kind, source, target].append(each)
-    return found
+def _with_kinds(report: Reachability) -> Iterator[tuple[str, Connection]]:
+    """Yield each connection once, with the kind of its arrow."""
+    for connection in report.closed:
+        yield "closed", connection
+    for connection in report.opened:
+        yield "opened", connection
+    opened = set(report.opened)
+    for connection in report.connections:
+        if connection in opened:
+            continue
+        if connection.verdict in ("open", "unknown"):
+            yield connection.verdict, connection
+        else:
+            yield "limited", connection
+
+
+def _arrows(report: Reachability) -> dict[_Arrow, list[Connection]]:
+    """Group the connections by kind and ends; of Services, only changed and limited ones."""
+    arrows: dict[_Arrow, list[Connection]] = defaultdict(list)
+    for kind, connection in _with_kinds(report):
+        source, target = without_addresses(connection.source), without_addresses(connection.target)
+        is_plain_service = "/service/" in target and kind in ("open", "unknown")
+        if source != target and not is_plain_service:
+            arrows[_Arrow(kind, source, target)].append(connection)
+    return arrows
 
 
 def _scene(report: Reachability) -> Element:
+    """Return the whole picture."""
     arrows = _arrows(report)
-    drawn = sorted(arrows, key=lambda each: _KINDS.index(each[0]))[:MAX_ARROWS]
-    flagged = {each.subject: each.summary for each in report.findings if "/" in each.subject}
-    workloads = (each for each in report.names if "/service/" not in each)
-    names = sorted({*workloads, *flagged, *(end for _, *ends in drawn for end in ends)})
-    is_radial, step = len(names) > MAX_HORIZONTAL, math.tau / max(len(names), 1)
-    radius = max(220.0, (34 if is_radial else 130) / step)
-    angles = {name: step * (at + 0.5) - math.pi / 2 for at, name in enumerate(names)}
-    points = {name: (radius * math.cos(e), radius * math.sin(e)) for name, e in angles.items()}
-    leaving, arriving = defaultdict(list), defaultdict[str, list[Ranges]](list)
-    for kind, source, target in reversed(drawn):
-        own = arrows[kind, source, target]
-        leaving[source].append(_arrow(kind, points[source], points[target], own))
-        arriving[target] += (each.numbers for each in own if kind not in ("closed", "unknown"))
+    drawn = sorted(arrows, key=lambda arrow: _KINDS.index(arrow.kind))[:MAX_ARROWS]
+    # The subject of a finding can also be a policy, which is not drawn.
+    findings = {}
+    for finding in report.findings:
+        if "/" in finding.subject:
+            findings[finding.subject] = finding.summary
+    names = {name for name in report.names if "/service/" not in name}
+    names.update(findings)
+    for arrow in drawn:
+        names.update((arrow.source, arrow.target))
+    circle = _Circle(sorted(names))
+
+    curves_from: dict[str, list[Element]] = defaultdict(list)
+    open_ports: dict[str, list[Ranges]] = defaultdict(list)
+    # Later elements are on top, so the most important arrows come last.
+    for arrow in reversed(drawn):
+        curves_from[arrow.source].append(_curve(arrow, circle, arrows[arrow]))
+        if arrow.kind not in ("closed", "unknown"):
+            open_ports[arrow.target] += [connection.numbers for connection in arrows[arrow]]
     groups = []
-    for name in names:
-        turn = math.degrees(angles[name]) if is_radial else None
-        dot = _workload(name, points[name], turn, union(arriving[name]), flagged.get(name))
-        groups.append(element("g", *leaving[name], dot, class_="source"))
-    margin = 30 + _CHARACTER_WIDTH * max([MAX_PORTS_TEXT, *map(len, names)])
-    x, y = radius + margin, radius + (margin if is_radial else 40)
-    omitted = len(arrows) - len(drawn)
-    legend = _legend({kind for kind, _, _ in drawn}, bool(flagged), omitted, (12 - x, y + 10))
-    box = f"{-x:.0f} {-y:.0f} {2 * x:.0f} {2 * y + 30:.0f}"
+    for name in sorted(names):
+        dot = _workload(name, circle, union(open_ports[name]), findings.get(name))
+        groups.append(element("g", *curves_from[name], dot, class_="source"))
+
+    right, bottom = circle.corner()
+    legend = _legend(
+        {arrow.kind for arrow in drawn},
+        _Point(12 - right, bottom + 10),
+        has_findings=bool(findings),
+        omitted=len(arrows) - len(drawn),
+    )
+    width, height = 2 * right, 2 * bottom + _LEGEND_HEIGHT
+    box = f"{-right:.0f} {-bottom:.0f} {width:.0f} {height:.0f}"
     markers = element("defs", *map(_marker, _KINDS))
-    return element("svg", markers, *groups, legend, viewBox=box, width=round(2 * x), role="img")
+    return element("svg", markers, *groups, legend, viewBox=box, width=round(width), role="img")
 
 
 def _marker(kind: str) -> Element:
+    """Return the tip of one kind of arrow; ``refX`` makes it end at the edge of a dot."""
     tip = element("path", d="M0 0L9 4L0 8z", class_=f"tip {kind}")
     size = {"markerWidth": "9", "markerHeight": "8", "markerUnits": "userSpaceOnUse"}
     return element("marker", tip, id=kind, refX=17, refY=4, orient="auto", **size)
 
 
-def _arrow(kind: str, start: Point, end: Point, own: Sequence[Connection]) -> Element:
-    # Each direction and kind bends differently, so that no two arrows coincide.
-    bend = 0.08 + 0.05 * _KINDS[::-1].index(kind)
-    (x1, y1), (x2, y2) = start, end
-    cx, cy = (x1 + x2) / 4 + (y2 - y1) * bend, (y1 + y2) / 4 - (x2 - x1) * bend
-    curve = f"M{x1:.1f} {y1:.1f}Q{cx:.1f} {cy:.1f} {x2:.1f} {y2:.1f}"
-    tooltip = "\n".join(printable(f"{each} ({kind}) {each.cause}").strip() for each in own)
-    title = element("title", tooltip)
+def _curve(arrow: _Arrow, circle: _Circle, connections: Sequence[Connection]) -> Element:
+    """Draw an arrow, with its connections in a tooltip."""
+    kind = arrow.kind
+    start, end = circle.point(arrow.source), circle.point(arrow.target)
+    # The control point is halfway from the middle of the chord to the center of the circle.  It
+    # moves sideways by the direction and the kind, so that no two arrows coincide.
+    bend = _MIN_BEND + _BEND_PER_KIND * _KINDS[::-1].index(kind)
+    control = _Point(
+        (start.x + end.x) / 4 + (end.y - start.y) * bend,
+        (start.y + end.y) / 4 - (end.x - start.x) * bend,
+    )
+    curve = f"M{_coordinates(start)}Q{_coordinates(control)} {_coordinates(end)}"
+    tooltip = []
+    for connection in connections:
+        tooltip.append(printable(f"{connection} ({kind}) {connection.cause}").strip())
+    title = element("title", "\n".join(tooltip))
     return element("path", title, d=curve, marker_end=f"url(#{kind})", class_=f"arrow {kind}")
 
 
-def _workload(
-    name: str, at: Point, turn: float | None, ports: Ranges, finding: str | None
-) -> Element:
+def _coordinates(point: _Point) -> str:
+    return f"{point.x:.1f} {point.y:.1f}"
+
+
+def _workload(name: str, circle: _Circle, ports: Ranges, finding: str | None) -> Element:
     """Draw a dot with its name, and below that the ports on which it can be reached."""
-    is_left = at[0] < -1
-    x, anchor = (-12, "end") if is_left else (12, "start")
+    if circle.is_left(name):
+        x, anchor = -_LABEL_OFFSET, "end"
+    else:
+        x, anchor = _LABEL_OFFSET, "start"
     text = ports_text(ports)
-    text = text if len(text) <= MAX_PORTS_TEXT else f"{text[: MAX_PORTS_TEXT - 1]}…"
-    kind = "outside" if name == OUTSIDE else "service" if "/service/" in name else ""
-    angle = 0 if turn is None else turn - 180 * is_left
+    if len(text) > MAX_PORTS_TEXT:
+        text = f"{text[: MAX_PORTS_TEXT - 1]}…"
+    classes = ["workload"]
+    if name == OUTSIDE:
+        classes.append("outside")
+    elif "/service/" in name:
+        classes.append("service")
+    if finding:
+        classes.append("flagged")
+    position = _coordinates(circle.point(name))
     return element(
         "g",
         element("title", printable(finding or name)),
         element("circle", r=7),
         element("text", printable(name), x=x, y=4, text_anchor=anchor),
         element("text", text, x=x, y=17, text_anchor=anchor, class_="ports"),
-        class_=" ".join(filter(None, ("workload", kind, finding and "flagged"))),
-        transform=f"translate({at[0]:.1f} {at[1]:.1f}) rotate({angle:.1f})",
+        class_=" ".join(classes),
+        transform=f"translate({position}) rotate({circle.rotation(name):.1f})",
     )
 
 
-def _legend(kinds: set[str], has_findings: bool, omitted: int, at: Point) -> Element:
-    names = {"limited": "partly open"}
-    words = [(kind, f"→ {names.get(kind, kind)}") for kind in _KINDS[::-1] if kind in kinds]
-    words += [("closed", "● has a finding")] * has_findings
-    words += [("open", f"{omitted:,} more arrows are not drawn")] * bool(omitted)
-    spans = (element("tspan", text, dx=16, class_=kind) for kind, text in words)
-    return element("text", *spans, x=at[0], y=at[1], class_="legend")
+def _legend(kinds: Collection[str], start: _Point, *, has_findings: bool, omitted: int) -> Element:
+    """Draw one line that explains the colors of the arrows that occur."""
+    entries = []
+    for kind in reversed(_KINDS):
+        if kind in kinds:
+            entries.append((kind, "→ partly open" if kind == "limited" else f"→ {kind}"))
+    if has_findings:
+        entries.append(("closed", "● has a finding"))
+    if omitted:
+        entries.append(("open", f"{omitted:,} more arrows are not drawn"))
+    spans = [element("tspan", text, dx=16, class_=color) for color, text in entries]
+    return element("text", *spans, x=start.x, y=start.y, class_="legend")

@@ -8,7 +8,7 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.reach.core.ranges import ports_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from podwire.emulator.reach.core.report import Connection, FlowResult, ReachFinding
     from podwire.emulator.reach.result import Reachability
@@ -22,8 +22,9 @@ _VERDICTS: Final = {
 
 
 class Line(NamedTuple):
-    """One entry; ``mark`` starts it in text, and a sentence has only a ``source``."""
+    """One entry of a section: a connection, or a sentence in ``source`` without a ``target``."""
 
+    # Starts the entry in text, such as "+" or "FAILED".
     mark: str
     source: str
     target: str = ""
@@ -42,68 +43,98 @@ class Section(NamedTuple):
 def sections(report: Reachability) -> Iterator[Section]:
     """Yield the sections that have entries; a diff or expectations replace the open connections."""
     lists_all = not (report.is_diff or report.flows)
-    known = (each for each in report.connections if each.verdict != "unknown") if lists_all else ()
-    unknown = report.unknown if lists_all or report.is_diff else ()
-    findings = [each for each in report.findings if each.is_new]
-    for each in (
-        Section("Open connections", [_connection("", each) for each in known]),
-        Section("Opened", [_connection("+", each) for each in report.opened]),
-        Section("Closed", [_connection("-", each) for each in report.closed]),
-        Section("Unknown", [_connection("?", each) for each in unknown]),
-        Section("Flows", [*map(_flow, report.flows)]),
-        Section("New findings" if report.is_diff else "Findings", [*map(_finding, findings)]),
-        Section("Notes", [Line("", note) for note in report.notes]),
-    ):
-        if each.lines:
-            yield each
+    if lists_all:
+        known = [row for row in report.connections if row.verdict != "unknown"]
+        yield from _section("Open connections", _connections("", known))
+    yield from _section("Opened", _connections("+", report.opened))
+    yield from _section("Closed", _connections("-", report.closed))
+    if lists_all or report.is_diff:
+        yield from _section("Unknown", _connections("?", report.unknown))
+    yield from _section("Flows", list(map(_flow, report.flows)))
+    findings = [_finding(finding) for finding in report.findings if finding.is_new]
+    yield from _section("New findings" if report.is_diff else "Findings", findings)
+    yield from _section("Notes", [Line(mark="", source=note) for note in report.notes])
 
 
-def _remarks(*remarks: str, depends_on_plugin: bool) -> str:
-    return "; ".join(filter(None, (*remarks, PLUGIN if depends_on_plugin else "")))
+def _section(title: str, lines: list[Line]) -> Iterator[Section]:
+    """Yield a section unless it is empty."""
+    if lines:
+        yield Section(title, lines)
 
 
-def _connection(mark: str, each: Connection) -> Line:
-    verdict = _VERDICTS.get(each.verdict, "")
-    remarks = _remarks(
-        f"now {verdict}" if verdict and mark == "-" else verdict,
-        depends_on_plugin=each.depends_on_plugin,
+def _connections(mark: str, connections: Iterable[Connection]) -> list[Line]:
+    lines = []
+    for connection in connections:
+        remarks = []
+        if verdict := _VERDICTS.get(connection.verdict):
+            remarks.append(f"now {verdict}" if mark == "-" else verdict)
+        if connection.depends_on_plugin:
+            remarks.append(PLUGIN)
+        line = Line(
+            mark,
+            connection.source,
+            connection.target,
+            ports=ports_text(connection.numbers),
+            remarks="; ".join(remarks),
+            cause=connection.cause,
+        )
+        lines.append(line)
+    return lines
+
+
+def _flow(flow: FlowResult) -> Line:
+    remarks = []
+    if flow.expected and not flow.ok:
+        remarks.append(f"expected {flow.expected}")
+    if flow.before:
+        remarks.append(f"was {flow.before}")
+    if flow.depends_on_plugin:
+        remarks.append(PLUGIN)
+    source = flow.source
+    has_namespace = source.count("/") >= 2
+    is_address = source.replace(".", "").isdigit()
+    if not has_namespace and not is_address:
+        source = f"{flow.namespace}/{source}"
+    return Line(
+        _flow_mark(flow),
+        source,
+        flow.target,
+        ports=f"{flow.protocol.upper()} {flow.verdict}",
+        remarks="; ".join(remarks),
+        cause=flow.cause,
     )
-    return Line(mark, each.source, each.target, ports_text(each.numbers), remarks, each.cause)
 
 
-def _flow(each: FlowResult) -> Line:
-    mark = "?" if each.verdict == "unknown" else "ok" if each.ok else "FAILED"
-    remarks = _remarks(
-        f"expected {each.expected}" if each.expected and not each.ok else "",
-        f"was {each.before}" if each.before else "",
-        depends_on_plugin=each.depends_on_plugin,
-    )
-    is_local = each.source.count("/") < 2 and not each.source.replace(".", "").isdigit()
-    source = f"{each.namespace}/{each.source}" if is_local else each.source
-    result = f"{each.protocol.upper()} {each.verdict}"
-    return Line(mark if each.expected else "", source, each.target, result, remarks, each.cause)
+def _flow_mark(flow: FlowResult) -> str:
+    if not flow.expected:
+        return ""
+    if flow.verdict == "unknown":
+        return "?"
+    return "ok" if flow.ok else "FAILED"
 
 
-def _finding(each: ReachFinding) -> Line:
-    remarks = _remarks(depends_on_plugin=each.depends_on_plugin)
-    return Line("!", each.summary, remarks=remarks, cause=each.cause)
+def _finding(finding: ReachFinding) -> Line:
+    remarks = PLUGIN if finding.depends_on_plugin else ""
+    return Line("!", finding.summary, remarks=remarks, cause=finding.cause)
 
 
 def summary(report: Reachability) -> str:
     """Return one sentence with the counts, or "" for a single flow."""
-    unknown, parts = len(report.unknown), []
+    unknown_count = len(report.unknown)
+    parts = []
     if report.is_diff:
         parts.append(f"{counted(len(report.opened), 'connection')} opened")
         parts.append(f"{len(report.closed)} closed")
     elif report.names:
-        parts.append(counted(len(report.connections) - unknown, "open connection"))
-    if unknown:
-        parts.append(f"{unknown} unknown")
-    if expected := [each for each in report.flows if each.expected]:
-        parts.append(
-            f"{sum(e.ok for e in expected)} of {counted(len(expected), 'expectation')} met"
-        )
+        parts.append(counted(len(report.connections) - unknown_count, "open connection"))
+    if unknown_count:
+        parts.append(f"{unknown_count} unknown")
+    if expected := [flow for flow in report.flows if flow.expected]:
+        met = [flow for flow in expected if flow.ok]
+        parts.append(f"{len(met)} of {counted(len(expected), 'expectation')} met")
     if report.names:
-        count = sum(each.is_new for each in report.findings)
-        parts.append(counted(count, "new finding" if report.is_diff else "finding"))
-    return f"{', '.join(parts)}." if parts else ""
+        new = [finding for finding in report.findings if finding.is_new]
+        parts.append(counted(len(new), "new finding" if report.is_diff else "finding"))
+    if not parts:
+        return ""
+    return f"{', '.join(parts)}."
