@@ -130,9 +130,12 @@ class Survey:
 
         It defines neither how policies treat the host network, nor whether an ipBlock matches pods.
         """
-        if source.is_host or target.is_host:
-            return ALL_PORTS if self.lab.has_policies else NONE
-        return by_block if source.pod and target.pod else NONE
+        uses_host_network = source.is_host or target.is_host
+        if uses_host_network and self.lab.has_policies:
+            return ALL_PORTS
+        if not uses_host_network and source.pod and target.pod:
+            return by_block
+        return NONE
 
     # Services
 
@@ -190,7 +193,9 @@ class Survey:
         """Return a client's access to a frontend, given the paths of its shared probe."""
         port = Ranges.single(frontend.number)
         if _is_unknown(frontend, client, paths):
-            return Access(unknown=port) if frontend.backends else BLOCKED
+            if not frontend.backends:
+                return BLOCKED  # whatever the policies are
+            return Access(unknown=port)
         if self._is_left_to_chance(frontend):
             # On another node, the client would have no endpoint.
             successes = [False, *frontend.open_backends(client, self.matrix)]
@@ -198,14 +203,18 @@ class Survey:
             successes = [is_served(path) for path in paths]
         if not any(successes) or (frontend.name == API_SERVER and self.lab.why_api_is_down):
             return BLOCKED
-        for_all = port if all(successes) else NONE
-        return Access(
-            by_name=NONE if client in self.without_dns else for_all,
-            for_all=for_all,
-            for_some=port,
-            unknown=for_all if self.lab.is_dns_unknown and client.pod else NONE,
-            undefined=port if self._depends_on_plugin(frontend, client) else NONE,
-        )
+        access = Access(for_some=port)
+        if all(successes):
+            access = self._reached_by_all(client, port)
+        if self._depends_on_plugin(frontend, client):
+            access = access._replace(undefined=port)
+        return access
+
+    def _reached_by_all(self, client: End, port: Ranges) -> Access:
+        """Return the access to a port whose address always works; DNS decides about its name."""
+        by_name = NONE if client in self.without_dns else port
+        unknown = port if self.lab.is_dns_unknown and client.pod else NONE
+        return Access(by_name=by_name, for_all=port, for_some=port, unknown=unknown)
 
     def _depends_on_plugin(self, frontend: Frontend, client: End) -> bool:
         """Return whether another network plugin may treat a client of a Service differently."""
@@ -263,7 +272,9 @@ class Survey:
                     flows.append(flow(start, format_ip(goal.address), number))
         if cause := await self.why_failed(flows, None):
             return cause
-        return "its pods have changed" if flows else f"{source} has only one running pod"
+        if not flows:
+            return f"{source} has only one running pod"
+        return "its pods have changed"
 
     async def _why_not_served(self, source: Key, service: str, number: int) -> str:
         frontend = self.frontend_at(service, number)
