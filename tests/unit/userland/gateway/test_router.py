@@ -1,0 +1,203 @@
+"""The configuration of a Gateway's proxy, and the outcome of each request."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.kube.gateway.references import Backend
+from podwire.emulator.userland.gateway.core import Router, by_weight, configuration
+from podwire.emulator.userland.nginx.core.build import load
+from podwire.emulator.userland.nginx.core.response import Forward
+from podwire.emulator.userland.nginx.core.site import Site
+from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
+from podwire.emulator.userland.nginx.core.variables import Request
+from tests.support.gateway_snapshots import attached, endpoint_slice, https, ready_service, service
+from tests.support.gateways import Object, backend, filter_of, gateway, listener, route, rule
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.nginx.core.response import Outcome
+    from podwire.emulator.userland.nginx.core.visit import Visit
+
+EDGE = gateway(
+    "edge", listener("http", 8080), https("a", hostname="a.test"), https("b", hostname="b.test")
+)
+GET = Request(
+    method="GET",
+    target="/",
+    protocol="HTTP/1.1",
+    headers=(("Host", "a.test"),),
+    client=("10.2.1.9", 40000),
+    server=("10.2.0.2", 8080),
+    connection=1,
+    identifier="0",
+)
+TEXT = configuration(attached(EDGE).listeners, {}, 10254).encode()
+FILES: Any = SimpleNamespace(read=lambda _: TEXT)
+CONFIG = load(FILES, "/nginx.conf", Pattern, prefix="/", extra="", warn=pytest.fail)
+
+
+def router_of(*objects: Object) -> Router:
+    router = Router()
+    router.update(attached(EDGE, *ready_service("web"), *objects))
+    return router
+
+
+def handled(router: Router, **fields: Any) -> tuple[Outcome, Visit]:
+    site = Site(CONFIG, {}, files=FILES, hostname="proxy", version="1.27.0", content=router.handle)
+    visit = site.visit(GET._replace(**fields), 0)
+    return visit.begin(), visit
+
+
+def status_and_log(router: Router, **fields: Any) -> tuple[int, str]:
+    response, visit = handled(router, **fields)
+    return response.status, visit.value("route")
+
+
+def test_each_listener_is_a_server_and_those_for_any_host_come_first() -> None:
+    listeners = https("named", hostname="*.test"), listener("plain"), https("any")
+    files = {"named": "/named.pem", "any": "/any.pem"}
+    text = configuration(attached(gateway("edge", *listeners)).listeners, files, 9)
+    assert text.splitlines()[-5:] == [
+        '  server { listen 9; listen [::]:9; access_log off; set $route ""; return 200 "ok"; }',
+        "  server { listen 80; listen [::]:80; }",
+        "  server { listen 443 ssl; listen [::]:443 ssl; "
+        "ssl_certificate /any.pem; ssl_certificate_key /any.pem; }",
+        "  server { listen 443 ssl; listen [::]:443 ssl; server_name *.test; "
+        "ssl_certificate /named.pem; ssl_certificate_key /named.pem; }",
+        "}",
+    ]
+
+
+@pytest.mark.parametrize("weights", [[1], [3, 0, 1], [0, 2, 5]])
+def test_backends_share_the_random_numbers_by_their_weights(weights: list[int]) -> None:
+    backends = [Backend("default", str(index), 80, weight) for index, weight in enumerate(weights)]
+    one_round = [each for each in backends for _ in range(each.weight)]
+    assert [by_weight(backends, number) for number in range(2 * sum(weights))] == one_round * 2
+
+
+def test_a_matched_request_is_forwarded_to_the_ready_endpoints() -> None:
+    endpoints = endpoint_slice(
+        "web", "10.2.0.5", {"addresses": ["10.2.0.6"], "conditions": {"ready": False}}
+    )
+    router = router_of(
+        route("r", rule("web", "/other"), rule("web", "/a", method="PUT")), endpoints
+    )
+    outcome, visit = handled(router, method="PUT", target="/a//b?q")
+    assert visit.value("route") == "default/r rules[1]"
+    assert outcome == Forward(
+        upstream=Upstream("web", [Peer("10.2.0.5", 3000, max_fails=0)]),
+        host="web",
+        port=80,
+        tls=False,
+        method="PUT",
+        target="/a/b?q",
+        version="1.1",
+        send_body=True,
+        max_body=visit.max_body(),
+        connect_s=5,
+        read_s=60,
+        tries=0,
+        retry_on=frozenset(("error", "timeout")),
+        ends_with_client=True,
+        responses=Forwarding(),
+    )
+
+
+def test_the_hexadecimal_request_id_chooses_the_backend() -> None:
+    references = [backend("web", weight=16), backend("api", weight=1)]
+    router = router_of(route("r", {"backendRefs": references}), *ready_service("api"))
+    hosts = [handled(router, identifier=number)[0].host for number in ("0f", "10", "11")]
+    assert hosts == ["web", "api", "web"]
+
+
+def test_the_proxy_replaces_its_own_headers_before_filters_apply() -> None:
+    modifier = filter_of("RequestHeaderModifier", remove=["X-Forwarded-Proto"])
+    router = router_of(route("r", rule("web"), rule("web", "/filtered", filters=[modifier])))
+    headers = (
+        ("host", "a.test:8080"),
+        ("Connection", "Private"),
+        ("Private", "1"),
+        ("X-Forwarded-For", "192.0.2.7"),
+        ("X-FORWARDED-PORT", "1"),
+        ("Kept", "1"),
+    )
+    expected = (
+        ("Kept", "1"),
+        ("Host", "a.test:8080"),
+        ("X-Forwarded-For", "192.0.2.7, 10.2.1.9"),
+        ("X-Forwarded-Host", "a.test:8080"),
+        ("X-Forwarded-Port", "8080"),
+        ("X-Forwarded-Proto", "http"),
+    )
+    assert handled(router, headers=headers)[1].request.headers == expected
+    assert handled(router, headers=headers, target="/filtered")[1].request.headers == expected[:-1]
+
+
+def test_an_absolute_target_overrides_the_host_header() -> None:
+    outcome, visit = handled(
+        router_of(route("r", rule("web"), host="b.test")), target="http://b.test/x"
+    )
+    assert (outcome.target, visit.request.header("Host")) == ("/x", "b.test")
+
+
+def test_a_request_without_a_host_is_for_the_address_of_the_proxy() -> None:
+    old_client = {"protocol": "HTTP/1.0", "headers": ()}
+    assert status_and_log(router_of(), **old_client)[1].endswith("serves 10.2.0.2")
+    _, visit = handled(router_of(route("r", rule("web"))), **old_client)
+    assert [name for name, _ in visit.request.headers if "Host" in name] == []
+
+
+@pytest.mark.parametrize(
+    ("tested", "status", "logged"),
+    [
+        (rule("web", "/other"), 404, "no rule for a.test matches GET /"),
+        (rule(""), 500, "default/r rules[0]: no backend"),
+        ({"backendRefs": [backend("web", weight=0)]}, 500, "default/r rules[0]: no backend"),
+        (rule("gone"), 500, "default/r rules[0]: the Service default/gone does not exist"),
+        (rule("idle"), 503, "default/r rules[0]: idle has no ready endpoints"),
+    ],
+)
+def test_a_failure_has_the_specified_status_and_a_cause_in_the_log(
+    tested: Object, status: int, logged: str
+) -> None:
+    assert status_and_log(router_of(route("r", tested), service("idle"))) == (status, logged)
+
+
+def test_a_redirect_needs_no_backend() -> None:
+    redirect = filter_of("RequestRedirect", scheme="https", statusCode=301)
+    response, _ = handled(router_of(route("r", rule("", filters=[redirect]))))
+    assert (response.status, dict(response.headers)["Location"]) == (301, "https://a.test/")
+
+
+def test_a_connection_serves_only_the_listener_of_its_server_name() -> None:
+    router, server = router_of(route("r", rule("web"))), ("10.2.0.2", 443)
+    assert [router.serves_name(443, name) for name in ("a.test", "c.test")] == [True, False]
+    _, visit = handled(router, server=server, tls=("TLSv1.3", "", "a.test"))
+    assert visit.request.header("X-Forwarded-Proto") == "https"
+    assert status_and_log(router, server=server, tls=("TLSv1.3", "", "b.test")) == (
+        421,
+        "the TLS server name b.test has another listener",
+    )
+
+
+def test_a_proxy_without_a_gateway_serves_nothing() -> None:
+    deleted = router_of(route("r", rule("web")))
+    deleted.update(None)
+    for router in (Router(), deleted):
+        assert status_and_log(router) == (404, "")
+        assert router.serves_name(443, "a.test") is False
+
+
+def test_an_update_keeps_the_round_robin_of_unchanged_backends() -> None:
+    served = route("r", rule("web"))
+    router = router_of(served)
+    before = handled(router)[0].upstream
+    router.update(attached(EDGE, served, *ready_service("web"), route("s", rule("api"))))
+    assert handled(router)[0].upstream is before
+    router.update(attached(EDGE, served, *ready_service("web", "10.2.0.6")))
+    assert [peer.host for peer in handled(router)[0].upstream.peers] == ["10.2.0.6"]
