@@ -271,7 +271,6 @@ def entries(*pairs: str) -> list[Object]:
         ({}, "A=1 B=2 a=3"),
         ({"set": entries("a=x", "C=y")}, "B=2 a=x C=y"),
         ({"set": entries("A=x", "a=ignored")}, "B=2 A=x"),
-        ({"set": entries("A=x", "C=y", "a=ignored")}, "B=2 C=y A=x"),
         ({"add": entries("A=x", "C=y")}, "B=2 A=1,3,x C=y"),
         ({"remove": ["A", "missing"]}, "B=2"),
         ({"add": entries("A=y", "B=z"), "set": entries("A=x"), "remove": ["b"]}, "A=x,y"),

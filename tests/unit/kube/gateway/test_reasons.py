@@ -265,7 +265,8 @@ def test_a_wrong_backend_is_corrected_if_one_name_or_port_is_likely(
     (reason,) = faults(tested, EDGE, route("a", rule("ok")), service("ok"), *services)
     assert reason.kind == "gateway-condition"
     assert reason.cause == (
-        f"HTTPRoute r has an invalid backend in rules[1] (BackendNotFound): the Service default/shop {details}"
+        f"HTTPRoute r has an invalid backend in rules[1] (BackendNotFound): "
+        f"the Service default/shop {details}"
     )
     if correction:
         field, value = correction
@@ -451,7 +452,8 @@ def test_each_distinct_parent_of_a_route_is_reported_by_its_own_status() -> None
     )
     assert reports(tested, EDGE) == [
         rejected(
-            "HTTPRoute r has, for its parent Gateway default/edge (section http), ResolvedRefs=False (Bad: no)"
+            "HTTPRoute r has, for its parent Gateway default/edge (section http), "
+            "ResolvedRefs=False (Bad: no)"
         ),
         unclaimed(
             "HTTPRoute r is not claimed by any controller for its parent Service default/mesh"

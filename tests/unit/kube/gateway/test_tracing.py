@@ -124,7 +124,8 @@ def test_a_match_gets_a_request_only_if_a_safe_get_is_known_to_meet_it(
         with pytest.raises(UsageError) as error:
             planned(*objects)
         assert str(error.value) == (
-            "TO: trace has no GET request for rules[0] of HTTPRoute r; trace a URL, or a backend's Service"
+            "TO: trace has no GET request for rules[0] of HTTPRoute r; "
+            "trace a URL, or a backend's Service"
         )
 
 
@@ -327,7 +328,8 @@ def test_a_rule_without_weights_responds_with_500() -> None:
 def test_failing_backends_fail_their_share_of_the_requests() -> None:
     decision = followed(weighted(unused=0, web=1, idle=2, gone=3), service("idle"))
     assert decision.stages[2][1] == (
-        "Service web:80 (16.7 %), Service idle:80 (33.3 %, no ready endpoints), Service gone:80 (50 %, invalid)"
+        "Service web:80 (16.7 %), Service idle:80 (33.3 %, no ready endpoints), "
+        "Service gone:80 (50 %, invalid)"
     )
     assert [(each.name, share) for each, share in decision.backends] == [("web", 1 / 6)]
     assert (decision.status, decision.share) == (503, pytest.approx(5 / 6))

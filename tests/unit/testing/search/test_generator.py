@@ -242,7 +242,7 @@ def test_a_burst_has_up_to_three_faults_and_ends_before_the_next(index: int, siz
     burst = [number for machine in range(size) for number in crash(machine)]
     starts = starts_s(0.5, 0, 0, 0, nth(index, 4), *burst, count=size + 1, length_s=40)
     # Each fault lasts 3 s, and the shortest calm period is a tenth of a quarter of the block.
-    assert starts == pytest.approx([0, 0.001, 0.002][:size] + [(size - 1) / 1000 + 3 + 1])
+    assert starts == pytest.approx([*[0, 0.001, 0.002][:size], (size - 1) / 1000 + 3 + 1])
 
 
 def test_a_fault_that_conflicts_with_any_other_of_its_burst_is_dropped() -> None:
