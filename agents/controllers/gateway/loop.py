@@ -16,12 +16,13 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.gateway.reconciler import Reconciler
     from podwire.agents.controllers.shared.context import ControllerContext
 
+# The keys of the work queue: one for the first reconciliation, and one for every change.
 _START: Final = "start"
 _ALL: Final = "all"
 
 
 class GatewayLoop:
-    """After the start, one key stands for all objects, because any of them can affect any other."""
+    """Reconciles all objects on each change, because any of them can affect any other."""
 
     def __init__(self, context: ControllerContext) -> None:
         config = context.config
@@ -29,7 +30,9 @@ class GatewayLoop:
         if not is_wanted or kinds.GATEWAYS not in context.kinds.all():
             return
         self._context = context
-        self._informers = {each: context.kinds.objects(each) for each in kinds.RESOURCES}
+        self._informers = {
+            resource: context.kinds.objects(resource) for resource in kinds.RESOURCES
+        }
         self._reconciler: Reconciler | None = None
         queue = context.queue(self._reconcile)
         self._on_change = adds_to(queue, lambda _: _ALL)
@@ -38,17 +41,24 @@ class GatewayLoop:
         context.after_sync.append(lambda: queue.add(_START))
 
     async def _reconcile(self, key: str) -> float | None:
-        context = self._context
-        classes, gateways, routes, _ = (each.lister for each in self._informers.values())
-        named = {dig(each, "spec", "gatewayClassName") for each in gateways.list()}
-        if (key == _START or kinds.CLASS_NAME in named) and not classes.get("", kinds.CLASS_NAME):
+        context, is_start = self._context, key == _START
+        classes = self._informers[kinds.CLASSES].lister
+        gateways = self._informers[kinds.GATEWAYS].lister
+        routes = self._informers[kinds.ROUTES].lister
+
+        # A user may delete the built-in class; it returns when a Gateway names it.
+        class_names = {dig(gateway, "spec", "gatewayClassName") for gateway in gateways.list()}
+        needs_class = is_start or kinds.CLASS_NAME in class_names
+        if needs_class and not classes.get("", kinds.CLASS_NAME):
             await context.do(Create(kinds.CLASSES, gateway_class(), unless_exists=True))
-        if key == _START and not context.informer(NAMESPACES).lister.get("", kinds.PROXY_NAMESPACE):
+        # At the start, there may be proxies whose Gateways were deleted meanwhile, unless their
+        # namespace has never been created.
+        if is_start and not context.informer(NAMESPACES).lister.get("", kinds.PROXY_NAMESPACE):
             return None
-        for each in classes.list():
-            await context.carry_out(Plan(tuple(plan_class(each, context.now()))))
-        # At the start, there may be proxies whose Gateways were deleted meanwhile.
-        if self._reconciler is None and (key == _START or named or routes.list()):
+
+        for obj in classes.list():
+            await context.carry_out(Plan(tuple(plan_class(obj, context.now()))))
+        if self._reconciler is None and (is_start or class_names or routes.list()):
             from podwire.agents.controllers.gateway.reconciler import Reconciler
 
             self._reconciler = Reconciler(context, self._informers, self._on_change)

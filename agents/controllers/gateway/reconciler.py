@@ -1,8 +1,8 @@
-"""Writes the proxies of the built-in controller's Gateways, and the status of them and routes."""
+"""Writes the proxies of the built-in Gateways, and the status of these Gateways and of routes."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.gateway.core import proxies, status
 from podwire.emulator.kube.apimachinery.objects import namespace_of
@@ -20,13 +20,18 @@ from podwire.emulator.kube.gateway.references import GatewaySnapshot
 from podwire.emulator.userland.gateway.certificates import TLS_SECRETS, Certificates
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.agents.controllers.shared.core.actions import Action
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Handler, Informer
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.gateway.attachment import Table
+
+
+# In place of a proxy's name: an error that does not belong to one proxy.
+_SHARED: Final = ""
 
 
 class Reconciler:
@@ -35,15 +40,23 @@ class Reconciler:
     def __init__(
         self, context: ControllerContext, informers: Mapping[Resource, Informer], on_change: Handler
     ) -> None:
-        def on_proxy(event: str, old: Object | None, new: Object | None) -> None:
+        """Call ``on_change`` also for the objects that Gateways refer to, and for the proxies."""
+
+        def on_proxy_change(event: str, old: Object | None, new: Object | None) -> None:
             if namespace_of(new or old or {}) == PROXY_NAMESPACE:
                 on_change(event, old, new)
 
         self._context = context
-        self._listers = {resource: each.lister for resource, each in informers.items()}
-        for resource in (NAMESPACES, SERVICES, SERVICEACCOUNTS, DEPLOYMENTS):
+        self._listers = {resource: informer.lister for resource, informer in informers.items()}
+        handlers: dict[Resource, Handler] = {
+            NAMESPACES: on_change,
+            SERVICES: on_change,
+            SERVICEACCOUNTS: on_proxy_change,
+            DEPLOYMENTS: on_proxy_change,
+        }
+        for resource, handler in handlers.items():
             informer = context.informer(resource)
-            informer.add_handler(on_change if resource in (NAMESPACES, SERVICES) else on_proxy)
+            informer.add_handler(handler)
             self._listers[resource] = informer.lister
         self._secrets = context.kinds.objects(SECRETS, TLS_SECRETS)
         self._secrets.add_handler(on_change)
@@ -52,37 +65,45 @@ class Reconciler:
     async def run(self) -> None:
         """Reconcile all objects; a rejected write does not stop the others, and is raised last."""
         await self._secrets.synced.wait()
-        listers, now = self._listers, self._context.now()
-        # No status depends on EndpointSlices.
-        snapshot = GatewaySnapshot(
-            lambda e: listers[e].list() if e in listers else (), self._certificates.problem
-        )
-        tables = [
-            attach(snapshot, each) for each in snapshot.all(GATEWAYS) if snapshot.is_built_in(each)
-        ]
+        now = self._context.now()
+        snapshot = GatewaySnapshot(self._list, self._certificates.problem)
+        built_in = filter(snapshot.is_built_in, snapshot.all(GATEWAYS))
+        tables = [attach(snapshot, gateway) for gateway in built_in]
+        # The last rejected write for each proxy, by its name.
         errors: dict[str, ApiError] = {}
 
-        async def attempt(name: str, action: Action) -> None:
-            try:
-                await self._context.do(action)
-            except ApiError as error:
-                errors[name] = error
-
-        has_account = listers[SERVICEACCOUNTS].get(PROXY_NAMESPACE, proxies.NAME)
-        if not has_account and any(map(proxies.ports_of, tables)):
-            for create in proxies.plan_account():
-                await attempt("", create)
-        for resource in (SERVICES, DEPLOYMENTS):
-            existing = listers[resource].list(PROXY_NAMESPACE)
-            for name, action in proxies.plan_proxies(tables, resource, existing):
-                await attempt(name, action)
+        await self._write_proxies(tables, errors)
         patches = [*status.plan_routes(snapshot, tables, now)]
         for table in tables:
             name = proxies.proxy_name(table.gateway)
-            deployment = listers[DEPLOYMENTS].get(PROXY_NAMESPACE, name)
-            failure = str(errors.get("") or errors.get(name) or "")
+            deployment = self._listers[DEPLOYMENTS].get(PROXY_NAMESPACE, name)
+            failure = str(errors.get(_SHARED) or errors.get(name) or "")
             patches += status.plan_gateway(snapshot, table, deployment, failure, now)
         for patch in patches:
-            await attempt("", patch)
+            await self._attempt(patch, _SHARED, errors)
         if errors:
             raise next(iter(errors.values()))
+
+    def _list(self, resource: Resource) -> Iterable[Object]:
+        # EndpointSlices are not watched, because no status depends on them.
+        if resource not in self._listers:
+            return ()
+        return self._listers[resource].list()
+
+    async def _write_proxies(self, tables: Sequence[Table], errors: dict[str, ApiError]) -> None:
+        """Create, update and delete the proxies; the first one also needs the shared account."""
+        has_account = self._listers[SERVICEACCOUNTS].get(PROXY_NAMESPACE, proxies.NAME)
+        if not has_account and any(map(proxies.ports_of, tables)):
+            for create in proxies.plan_account():
+                await self._attempt(create, _SHARED, errors)
+        for resource in (SERVICES, DEPLOYMENTS):
+            existing = self._listers[resource].list(PROXY_NAMESPACE)
+            for name, action in proxies.plan_proxies(tables, resource, existing):
+                await self._attempt(action, name, errors)
+
+    async def _attempt(self, action: Action, name: str, errors: dict[str, ApiError]) -> None:
+        """Send a request, and record a rejection under the name of the proxy that it concerns."""
+        try:
+            await self._context.do(action)
+        except ApiError as error:
+            errors[name] = error

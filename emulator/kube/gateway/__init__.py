@@ -1,6 +1,26 @@
-"""Gateway API, for the built-in Gateway and for any other controller's; pure.
+"""Kubernetes' Gateway API, for the built-in Gateway and for those of other controllers.
 
-``kinds`` names the resources, and ``definitions`` has their schemas.  ``references`` resolves
-backends and certificates, ``attachment`` attaches routes to listeners, ``matching`` selects the
-rule for a request, and ``filters`` applies it.  ``support`` finds what the built-in one rejects.
+All code here is pure.  The controller, the proxy, diagnosis and the map share it, so that the
+status of a route, the proxy's response and the prediction of ``podwire trace`` always agree.
+
+The resources:
+
+- ``kinds`` names them, and ``definitions`` has their schemas.
+- ``support`` finds the fields that the built-in Gateway does not implement.
+
+The path from objects to a response:
+
+1. ``references`` holds all objects in a ``GatewaySnapshot``, and resolves backends and
+   certificates.
+2. ``attachment`` computes the ``Table`` of one Gateway: its listeners and their routes.
+3. ``matching`` selects the rule of a table that serves a request.
+4. ``filters`` applies that rule's filters to the request.
+
+Diagnosis, which also handles the Gateways of other controllers:
+
+- ``tables`` adds what a controller reports in the status to a table.
+- ``entrances`` finds the addresses and ports at which clients reach a Gateway.
+- ``trace_plans`` chooses the requests of a trace, and ``tracing`` predicts their outcome.
+- ``reasons`` and ``backend_reasons`` explain why something serves no requests, with the helpers of
+  ``findings``.  ``reports`` finds the objects whose status needs such an explanation.
 """

@@ -1,4 +1,17 @@
-"""Attaches HTTPRoutes to the listeners of a Gateway, with upstream's reasons for each rejection."""
+"""Attaches HTTPRoutes to the listeners of a Gateway, with upstream's reasons for each rejection.
+
+A route asks for a Gateway in its ``parentRefs``, and the Gateway's listeners decide whether they
+take it.  Each reference narrows the listeners down in three steps.  If a step leaves none, the
+route is rejected with that step's reason:
+
+1. The reference's ``sectionName`` and ``port`` must name the listener (NoMatchingParent).
+2. The listener's ``allowedRoutes`` must admit the route's namespace (NotAllowedByListeners).
+3. Their hostnames must overlap (NoMatchingListenerHostname).  On a listener for ``*.shop.test``,
+   a route for ``api.shop.test`` and ``blog.test`` serves only ``api.shop.test``.
+
+An invalid backend does not reject a route: only that backend's share of the requests fails.  The
+result for one Gateway is a ``Table``, from which both the status and the routing are derived.
+"""
 
 from __future__ import annotations
 
@@ -18,34 +31,47 @@ from podwire.emulator.kube.gateway.references import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
-# The host name of a listener or route that has none.
+# The hostname of a listener or route that has none.
 ANY_HOST: Final = "*"
+# The only entry of a listener's ``allowedRoutes.kinds`` that is implemented.
 ROUTE_KIND: Final = {"group": GATEWAY_GROUP, "kind": kinds.ROUTES.kind}
 
 
 class Listener(NamedTuple):
-    """A listener, with the causes of its false conditions."""
+    """A listener of a Gateway, with the causes of its false conditions."""
 
     name: str
     port: int
     protocol: str
     hostname: str
+    # Its entry in the Gateway's ``spec.listeners``.
     spec: Object
     admits_http_routes: bool
-    # Accepted is false.
+    # Why its condition Accepted is false.
     rejected: GatewayProblem | None
-    # ResolvedRefs is false with either of these.
+    # Either of these makes its condition ResolvedRefs false.
     bad_certificate: GatewayProblem | None
     bad_kinds: GatewayProblem | None
 
     @property
     def problem(self) -> GatewayProblem | None:
-        """Why it serves no requests, or None."""
-        unusable = None if self.admits_http_routes else self.bad_kinds
-        return self.rejected or self.bad_certificate or unusable
+        """Why the listener serves no requests, or None."""
+        if problem := self.rejected or self.bad_certificate:
+            return problem
+        # Unsupported kinds do no harm as long as HTTPRoute is among the allowed ones.
+        if self.admits_http_routes:
+            return None
+        return self.bad_kinds
+
+    def is_named_by(self, reference: Object) -> bool:
+        """Return whether the ``sectionName`` and ``port`` of a parent reference select it."""
+        section, port = reference.get("sectionName"), reference.get("port")
+        return section in (None, self.name) and port in (None, self.port)
 
 
 class Parent(NamedTuple):
@@ -53,129 +79,202 @@ class Parent(NamedTuple):
 
     route: Object
     reference: Object
-    # Accepted is false.
+    # Why the route's condition Accepted is false for this parent.
     problem: GatewayProblem | None
-    # By the name of each listener that it attaches to: the host names that they share.
+    # By the name of each listener that the route attaches to: the hostnames that both serve.
     hostnames: dict[str, tuple[str, ...]]
-    # For each rule.
+    # The backends of each of the route's rules.
     backends: tuple[tuple[Backend, ...], ...]
 
     @property
     def unresolved(self) -> GatewayProblem | None:
-        """Why ResolvedRefs is false, or None."""
-        return next((each.problem for rule in self.backends for each in rule if each.problem), None)
+        """The problem of the first invalid backend, which makes ResolvedRefs false, or None."""
+        for rule_backends in self.backends:
+            for backend in rule_backends:
+                if backend.problem:
+                    return backend.problem
+        return None
 
 
 class Table(NamedTuple):
-    """A Gateway with the routes that refer to it, oldest first and then by name."""
+    """A Gateway with its listeners, and with the routes that refer to it."""
 
     gateway: Object
+    # Why the Gateway as a whole is not accepted.
     problem: GatewayProblem | None
     listeners: tuple[Listener, ...]
+    # Ordered by the age of the route, oldest first, and then by its namespace and name.
     parents: tuple[Parent, ...]
+
+    def listeners_at(self, port: int) -> list[Listener]:
+        """Return the listeners that have a port."""
+        return [listener for listener in self.listeners if listener.port == port]
+
+    def parents_of(self, route: Object) -> list[Parent]:
+        """Return the outcomes of one route's references to the Gateway."""
+        return [parent for parent in self.parents if parent.route is route]
 
 
 def covers(pattern: str, name: str) -> bool:
-    """Return whether a host name, or a wildcard for one or more labels, includes another."""
+    """Return whether a hostname, or a wildcard for one or more labels, includes another."""
     if pattern.startswith("*."):
-        return name.endswith(pattern[1:]) and name != pattern[1:]
+        suffix = pattern.removeprefix("*")
+        return name.endswith(suffix) and name != suffix
     return pattern in (ANY_HOST, name)
 
 
+def names_host(route: Object, host: str) -> bool:
+    """Return whether one of a route's own ``hostnames`` covers a host."""
+    return any(covers(hostname, host) for hostname in items(route, "spec", "hostnames"))
+
+
 def parent_key(reference: Object, route: Object) -> tuple[str, str] | None:
-    """Return the namespace and name of a parent; None if it is not a Gateway."""
-    kind = reference.get("group", GATEWAY_GROUP), reference.get("kind", "Gateway")
-    return target_of(reference, route) if kind == (GATEWAY_GROUP, "Gateway") else None
+    """Return the namespace and name of a route's parent, or None if it is not a Gateway."""
+    group, kind = reference.get("group", GATEWAY_GROUP), reference.get("kind", "Gateway")
+    if group != GATEWAY_GROUP or kind != "Gateway":
+        return None
+    return target_of(reference, route)
 
 
 def attach(snapshot: GatewaySnapshot, gateway: Object) -> Table:
-    """Attach the routes to a Gateway; only the built-in one rejects what ``support`` lists."""
-    is_built_in = snapshot.is_built_in(gateway)
-    listeners = tuple(_listener(snapshot, gateway, e) for e in items(gateway, "spec", "listeners"))
+    """Return the table of a Gateway; only a built-in one rejects what ``support`` lists."""
     problem = None
-    if is_built_in:
+    if snapshot.is_built_in(gateway):
         problem = support.class_problem(snapshot.class_of(gateway)) or support.gateway_problem(
             gateway
         )
-    table = Table(gateway, problem, listeners, ())
-    parents = (
-        _parent(snapshot, table, route, reference)
-        for route in sorted(snapshot.all(kinds.ROUTES), key=_seniority)
-        for reference in items(route, "spec", "parentRefs")
-        if parent_key(reference, route) == (namespace_of(gateway), name_of(gateway))
-    )
-    return table._replace(parents=tuple(parents))
+    specs = items(gateway, "spec", "listeners")
+    listeners = tuple(_listener(snapshot, gateway, spec) for spec in specs)
+
+    gateway_key = namespace_of(gateway), name_of(gateway)
+    parents = []
+    for route in sorted(snapshot.all(kinds.ROUTES), key=_age_and_name):
+        for reference in items(route, "spec", "parentRefs"):
+            if parent_key(reference, route) != gateway_key:
+                continue
+            parents.append(_parent(snapshot, gateway, listeners, route, reference))
+    return Table(gateway, problem, listeners, tuple(parents))
 
 
-def _seniority(route: Object) -> tuple[str, str]:
+def _age_and_name(route: Object) -> tuple[str, str]:
     created = dig(route, "metadata", "creationTimestamp") or ""
     return created, f"{namespace_of(route)}/{name_of(route)}"
 
 
 def _listener(snapshot: GatewaySnapshot, gateway: Object, spec: Object) -> Listener:
+    """Check one entry of a Gateway's ``spec.listeners``."""
     port, protocol = spec["port"], spec["protocol"]
     is_http = protocol in ("HTTP", "HTTPS")
-    rejected = support.listener_problem(spec) if snapshot.is_built_in(gateway) else None
-    sharing = {e["protocol"] for e in items(gateway, "spec", "listeners") if e["port"] == port}
-    if is_http and sharing >= {"HTTP", "HTTPS"}:
-        rejected = GatewayProblem(
-            "ProtocolConflict", f"port {port} has both HTTP and HTTPS listeners"
-        )
-    wanted = [{"group": GATEWAY_GROUP} | each for each in items(spec, "allowedRoutes", "kinds")]
-    bad_kinds = None
-    if others := ", ".join(each["kind"] for each in wanted if each != ROUTE_KIND):
-        bad_kinds = GatewayProblem(
-            "InvalidRouteKinds", f"allowedRoutes.kinds has unsupported {others}"
-        )
+
+    rejected = None
+    if is_http and _has_http_and_https(gateway, port):
+        message = f"port {port} has both HTTP and HTTPS listeners"
+        rejected = GatewayProblem("ProtocolConflict", message)
+    elif snapshot.is_built_in(gateway):
+        rejected = support.listener_problem(spec)
+
+    bad_certificate = None
+    if protocol == "HTTPS":
+        bad_certificate = certificate_problem(snapshot, gateway, spec)
+
+    allowed_kinds = [
+        {"group": GATEWAY_GROUP} | kind for kind in items(spec, "allowedRoutes", "kinds")
+    ]
     return Listener(
         name=spec["name"],
         port=port,
         protocol=protocol,
         hostname=spec.get("hostname") or ANY_HOST,
         spec=spec,
-        admits_http_routes=is_http and (not wanted or ROUTE_KIND in wanted),
+        admits_http_routes=is_http and (not allowed_kinds or ROUTE_KIND in allowed_kinds),
         rejected=rejected,
-        bad_certificate=certificate_problem(snapshot, gateway, spec)
-        if protocol == "HTTPS"
-        else None,
-        bad_kinds=bad_kinds,
+        bad_certificate=bad_certificate,
+        bad_kinds=_kinds_problem(allowed_kinds),
     )
 
 
-def _parent(snapshot: GatewaySnapshot, table: Table, route: Object, reference: Object) -> Parent:
-    section, port = reference.get("sectionName"), reference.get("port")
-    named = [e for e in table.listeners if section in (None, e.name) and port in (None, e.port)]
-    admitting = [each for each in named if _admits(snapshot, table.gateway, each, route)]
-    hostnames = {each.name: found for each in admitting if (found := _shared(each, route))}
-    problem = None
+def _has_http_and_https(gateway: Object, port: int) -> bool:
+    specs = items(gateway, "spec", "listeners")
+    protocols = {spec["protocol"] for spec in specs if spec["port"] == port}
+    return "HTTP" in protocols and "HTTPS" in protocols
+
+
+def _kinds_problem(allowed_kinds: Sequence[Object]) -> GatewayProblem | None:
+    unsupported = ", ".join(kind["kind"] for kind in allowed_kinds if kind != ROUTE_KIND)
+    if not unsupported:
+        return None
+    return GatewayProblem("InvalidRouteKinds", f"allowedRoutes.kinds has unsupported {unsupported}")
+
+
+def _parent(
+    snapshot: GatewaySnapshot,
+    gateway: Object,
+    listeners: Sequence[Listener],
+    route: Object,
+    reference: Object,
+) -> Parent:
+    """Attach a route to the listeners that one of its ``parentRefs`` names."""
+    backends = _backends(snapshot, gateway, route)
+
+    def rejected(problem: GatewayProblem) -> Parent:
+        return Parent(route, reference, problem=problem, hostnames={}, backends=backends)
+
+    named = [listener for listener in listeners if listener.is_named_by(reference)]
     if not named:
-        wanted = (f" named {section}" if section else "") + (f" on port {port}" if port else "")
-        problem = GatewayProblem("NoMatchingParent", f"the Gateway has no listener{wanted}")
-    elif not admitting:
-        text = (
-            f"no listener's allowedRoutes admit HTTPRoutes of the namespace {namespace_of(route)}"
+        return rejected(_no_matching_parent(reference))
+
+    admitting = [listener for listener in named if _admits(snapshot, gateway, listener, route)]
+    if not admitting:
+        namespace = namespace_of(route)
+        message = f"no listener's allowedRoutes admit HTTPRoutes of the namespace {namespace}"
+        return rejected(GatewayProblem("NotAllowedByListeners", message))
+
+    hostnames = {}
+    for listener in admitting:
+        if shared := _shared_hostnames(listener, route):
+            hostnames[listener.name] = shared
+    if not hostnames:
+        served = ", ".join(dict.fromkeys(listener.hostname for listener in admitting))
+        message = f"none of the route's hostnames matches the listeners' {served}"
+        return rejected(GatewayProblem("NoMatchingListenerHostname", message))
+
+    if snapshot.is_built_in(gateway) and (unsupported := support.route_problem(route)):
+        return rejected(unsupported)
+    return Parent(route, reference, problem=None, hostnames=hostnames, backends=backends)
+
+
+def _no_matching_parent(reference: Object) -> GatewayProblem:
+    message = "the Gateway has no listener"
+    if section := reference.get("sectionName"):
+        message += f" named {section}"
+    if port := reference.get("port"):
+        message += f" on port {port}"
+    return GatewayProblem("NoMatchingParent", message)
+
+
+def _backends(
+    snapshot: GatewaySnapshot, gateway: Object, route: Object
+) -> tuple[tuple[Backend, ...], ...]:
+    """Return the resolved backends of each of a route's rules."""
+    unsupported = support.OTHER_APP_PROTOCOLS if snapshot.is_built_in(gateway) else ()
+    by_rule = []
+    for rule in items(route, "spec", "rules"):
+        references = items(rule, "backendRefs")
+        by_rule.append(
+            tuple(resolve_backend(snapshot, route, ref, unsupported) for ref in references)
         )
-        problem = GatewayProblem("NotAllowedByListeners", text)
-    elif not hostnames:
-        served = ", ".join(dict.fromkeys(each.hostname for each in admitting))
-        text = f"none of the route's hostnames matches the listeners' {served}"
-        problem = GatewayProblem("NoMatchingListenerHostname", text)
-    elif snapshot.is_built_in(table.gateway):
-        problem = support.route_problem(route)
-    unsupported = support.OTHER_APP_PROTOCOLS if snapshot.is_built_in(table.gateway) else ()
-    backends = tuple(
-        tuple(resolve_backend(snapshot, route, e, unsupported) for e in items(rule, "backendRefs"))
-        for rule in items(route, "spec", "rules")
-    )
-    return Parent(route, reference, problem, {} if problem else hostnames, backends)
+    return tuple(by_rule)
 
 
 def _admits(snapshot: GatewaySnapshot, gateway: Object, listener: Listener, route: Object) -> bool:
-    allowed = dig(listener.spec, "allowedRoutes", "namespaces") or {}
+    """Return whether a listener's ``allowedRoutes`` include a route's kind and namespace."""
     if not listener.admits_http_routes:
         return False
+    allowed = dig(listener.spec, "allowedRoutes", "namespaces") or {}
+    if allowed.get("from") == "All":
+        return True
     if allowed.get("from") != "Selector":
-        return allowed.get("from") == "All" or namespace_of(route) == namespace_of(gateway)
+        return namespace_of(route) == namespace_of(gateway)
     try:
         selector = from_label_selector(allowed.get("selector"))
     except SelectorError:
@@ -184,8 +283,12 @@ def _admits(snapshot: GatewaySnapshot, gateway: Object, listener: Listener, rout
     return selector is not None and selector.matches(labels or {})
 
 
-def _shared(listener: Listener, route: Object) -> tuple[str, ...]:
-    """Return the intersection of a listener's host name with a route's."""
-    own = listener.hostname
-    names = items(route, "spec", "hostnames") or [ANY_HOST]
-    return tuple(e if covers(own, e) else own for e in names if covers(own, e) or covers(e, own))
+def _shared_hostnames(listener: Listener, route: Object) -> tuple[str, ...]:
+    """Return the narrower name of each pair in which the listener's and the route's overlap."""
+    shared = []
+    for hostname in items(route, "spec", "hostnames") or [ANY_HOST]:
+        if covers(listener.hostname, hostname):
+            shared.append(hostname)
+        elif covers(hostname, listener.hostname):
+            shared.append(listener.hostname)
+    return tuple(shared)

@@ -1,6 +1,9 @@
-"""The definitions of Gateway API's four kinds, with the defaults of upstream's standard channel.
+"""The CustomResourceDefinitions of Gateway API's four kinds, as in upstream's standard channel.
 
-Fields that the built-in Gateway rejects are stored without validation.
+Each schema is assembled from the inside out, with the short forms of ``schema.builders``.  For
+example, ``record("name port", name=…, port=…)`` is an object with two required fields, and
+``checked(schema, rule, message)`` adds a CEL rule.  The limits and defaults are upstream's.  Fields
+that the built-in Gateway rejects are ``OPAQUE``: they are stored without validation.
 """
 
 from __future__ import annotations
@@ -25,12 +28,16 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
 
 
-def _text(most: int, pattern: str = "") -> Object:
-    return TEXT | {"minLength": 1, "maxLength": most} | ({"pattern": pattern} if pattern else {})
+def _text(max_length: int, pattern: str = "") -> Object:
+    """Return the schema of a string that is not empty."""
+    schema = TEXT | {"minLength": 1, "maxLength": max_length}
+    if pattern:
+        schema["pattern"] = pattern
+    return schema
 
 
-def _list(item: Object, most: int, least: int = 0) -> Object:
-    return array(item) | {"minItems": least, "maxItems": most}
+def _list(item: Object, *, max_items: int, min_items: int = 0) -> Object:
+    return array(item) | {"minItems": min_items, "maxItems": max_items}
 
 
 def _default(schema: Object, value: object) -> Object:
@@ -38,11 +45,15 @@ def _default(schema: Object, value: object) -> Object:
 
 
 def _by_name(schema: Object) -> Object:
+    """Make a list one whose items have unique names, by which server-side apply merges them."""
     return schema | {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
 
 
 def _union(**members: tuple[str, Object]) -> Object:
-    """Return the schema of an object whose ``type`` selects one of its fields."""
+    """Return the schema of an object whose ``type`` selects one of its fields.
+
+    Each keyword is a value of ``type``, with the name and the schema of the field that it selects.
+    """
     schema = record("type", type=choice(*members), **dict(members.values()))
     for kind, (field, _) in members.items():
         rule = f"(self.type == '{kind}') == has(self.{field})"
@@ -50,35 +61,44 @@ def _union(**members: tuple[str, Object]) -> Object:
     return schema
 
 
+# Values that several kinds use.
 _LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _DOMAIN: Final = rf"{_LABEL}(\.{_LABEL})*"
-_NAME: Final = _text(253)
-_DNS_NAME: Final = _text(253, f"^{_DOMAIN}$")
-_HOSTNAME: Final = _text(253, rf"^(\*\.)?{_DOMAIN}$")
-_NAMESPACE: Final = _text(63, f"^{_LABEL}$")
+_NAME: Final = _text(max_length=253)
+_DNS_NAME: Final = _text(max_length=253, pattern=f"^{_DOMAIN}$")
+_HOSTNAME: Final = _text(max_length=253, pattern=rf"^(\*\.)?{_DOMAIN}$")
+_NAMESPACE: Final = _text(max_length=63, pattern=f"^{_LABEL}$")
 _GROUP: Final = TEXT | {"maxLength": 253, "pattern": f"^$|^{_DOMAIN}$"}
-_KIND: Final = _text(63, "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$")
+_KIND: Final = _text(max_length=63, pattern="^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$")
 _PORT: Final = number(1, 65535)
-_TOKEN: Final = _text(256, r"^[A-Za-z0-9!#$%&'*+\-.^_\x60|~]+$")
+_TOKEN: Final = _text(max_length=256, pattern=r"^[A-Za-z0-9!#$%&'*+\-.^_\x60|~]+$")
 _STRINGS: Final = {"type": "object", "additionalProperties": TEXT, "maxProperties": 16}
 
 
-def _reference(group: str, kind: str, **more: Object) -> Object:
-    kinded = {"group": _default(_GROUP, group), "kind": _default(_KIND, kind)}
-    return record("name", **kinded, name=_NAME, namespace=_NAMESPACE, **more)
+def _reference(default_group: str, default_kind: str, **other_fields: Object) -> Object:
+    """Return the schema of a reference to another object."""
+    return record(
+        "name",
+        group=_default(_GROUP, default_group),
+        kind=_default(_KIND, default_kind),
+        name=_NAME,
+        namespace=_NAMESPACE,
+        **other_fields,
+    )
 
 
 def _pending(*types: str) -> Object:
     """Return the schema of a status that waits for a controller."""
     waiting = {"status": "Unknown", "reason": "Pending", "message": "Waiting for controller"}
     waiting["lastTransitionTime"] = "1970-01-01T00:00:00Z"
-    return _default(OPAQUE, {"conditions": [{"type": each, **waiting} for each in types]})
+    return _default(OPAQUE, {"conditions": [{"type": type_, **waiting} for type_ in types]})
 
 
+# GatewayClass
 _CLASS: Final = record(
     "controllerName",
     controllerName=checked(
-        _text(253, rf"^{_DOMAIN}/[A-Za-z0-9/\-._~%!$&'()*+,;=:]+$"),
+        _text(max_length=253, pattern=rf"^{_DOMAIN}/[A-Za-z0-9/\-._~%!$&'()*+,;=:]+$"),
         "self == oldSelf",
         "Value is immutable",
     ),
@@ -86,14 +106,15 @@ _CLASS: Final = record(
     parametersRef=OPAQUE,
 )
 
+# Gateway
 _FROM: Final = _default(choice("All", "Selector", "Same"), "Same")
 _ALLOWED_ROUTES: Final = record(
     namespaces=_default(record(selector=SELECTOR, **{"from": _FROM}), {"from": "Same"}),
-    kinds=_list(record("kind", group=_default(_GROUP, GATEWAY_GROUP), kind=_KIND), 8),
+    kinds=_list(record("kind", group=_default(_GROUP, GATEWAY_GROUP), kind=_KIND), max_items=8),
 )
 _TLS: Final = record(
     mode=_default(choice("Terminate", "Passthrough"), "Terminate"),
-    certificateRefs=_list(_reference("", "Secret"), 64),
+    certificateRefs=_list(_reference("", "Secret"), max_items=64),
     options=_STRINGS,
 )
 _LISTENER: Final = record(
@@ -101,7 +122,7 @@ _LISTENER: Final = record(
     name=_DNS_NAME,
     hostname=_HOSTNAME,
     port=_PORT,
-    protocol=_text(255),
+    protocol=_text(max_length=255),
     allowedRoutes=_default(_ALLOWED_ROUTES, {"namespaces": {"from": "Same"}}),
     tls=checked(
         _TLS,
@@ -111,7 +132,7 @@ _LISTENER: Final = record(
     ),
 )
 _LISTENERS: Final = checked(
-    _by_name(_list(_LISTENER, 64, 1)),
+    _by_name(_list(_LISTENER, max_items=64, min_items=1)),
     "self.all(l, !(l.protocol in ['HTTP', 'TCP', 'UDP'] && has(l.tls)))",
     "tls must not be specified for protocols ['HTTP', 'TCP', 'UDP']",
     "self.all(l, l.protocol != 'HTTPS' || !has(l.tls) || l.tls.mode == 'Terminate')",
@@ -124,12 +145,13 @@ _GATEWAY: Final = record(
     "gatewayClassName listeners",
     gatewayClassName=_NAME,
     listeners=_LISTENERS,
-    addresses=_list(record(type=_default(_NAME, "IPAddress"), value=TEXT), 16),
+    addresses=_list(record(type=_default(_NAME, "IPAddress"), value=TEXT), max_items=16),
     infrastructure=record(labels=_STRINGS, annotations=_STRINGS, parametersRef=OPAQUE),
     allowedListeners=OPAQUE,
     tls=OPAQUE,
 )
 
+# HTTPRoute
 _ROOT: Final = {"type": "PathPrefix", "value": "/"}
 _PATH: Final = checked(
     record(
@@ -146,7 +168,10 @@ _PATH: Final = checked(
 )
 _COMPARISON: Final = _default(choice("Exact", "RegularExpression"), "Exact")
 _VALUES: Final = _by_name(
-    _list(record("name value", type=_COMPARISON, name=_TOKEN, value=_text(4096)), 16)
+    _list(
+        record("name value", type=_COMPARISON, name=_TOKEN, value=_text(max_length=4096)),
+        max_items=16,
+    )
 )
 _MATCH: Final = record(
     path=_default(_PATH, _ROOT),
@@ -154,8 +179,10 @@ _MATCH: Final = record(
     queryParams=_VALUES,
     method=choice("GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"),
 )
-_HEADERS: Final = _by_name(_list(record("name value", name=_TOKEN, value=_text(4096)), 16))
-_MODIFIER: Final = record(set=_HEADERS, add=_HEADERS, remove=_list(TEXT, 16))
+_HEADERS: Final = _by_name(
+    _list(record("name value", name=_TOKEN, value=_text(max_length=4096)), max_items=16)
+)
+_MODIFIER: Final = record(set=_HEADERS, add=_HEADERS, remove=_list(TEXT, max_items=16))
 _NEW_PATH: Final = _union(
     ReplaceFullPath=("replaceFullPath", TEXT | {"maxLength": 1024}),
     ReplacePrefixMatch=("replacePrefixMatch", TEXT | {"maxLength": 1024}),
@@ -177,7 +204,7 @@ _FILTER: Final = _union(
     CORS=("cors", OPAQUE),
 )
 _FILTERS: Final = checked(
-    _list(_FILTER, 16),
+    _list(_FILTER, max_items=16),
     "self.filter(f, has(f.requestRedirect) || has(f.urlRewrite)).size() <= 1",
     "May specify one RequestRedirect or one URLRewrite filter, but not both",
     "self.filter(f, has(f.requestHeaderModifier)).size() <= 1",
@@ -185,16 +212,16 @@ _FILTERS: Final = checked(
 )
 _WEIGHT: Final = _default(number(0, 1_000_000), 1)
 _BACKEND: Final = checked(
-    _reference("", "Service", port=_PORT, weight=_WEIGHT, filters=_list(OPAQUE, 16)),
+    _reference("", "Service", port=_PORT, weight=_WEIGHT, filters=_list(OPAQUE, max_items=16)),
     "self.group != '' || self.kind != 'Service' || has(self.port)",
     "Must have port for Service reference",
 )
 _RULE: Final = checked(
     record(
         name=_DNS_NAME,
-        matches=_default(_list(_MATCH, 64), [{"path": _ROOT}]),
+        matches=_default(_list(_MATCH, max_items=64), [{"path": _ROOT}]),
         filters=_FILTERS,
-        backendRefs=_list(_BACKEND, 16),
+        backendRefs=_list(_BACKEND, max_items=16),
         timeouts=OPAQUE,
         retry=OPAQUE,
     ),
@@ -207,35 +234,63 @@ _RULE: Final = checked(
     "When using path.replacePrefixMatch, exactly one PathPrefix match must be specified",
 )
 _ROUTE: Final = record(
-    parentRefs=_list(_reference(GATEWAY_GROUP, "Gateway", sectionName=_DNS_NAME, port=_PORT), 32),
-    hostnames=_list(_HOSTNAME, 16),
-    rules=_default(_list(_RULE, 16), [{"matches": [{"path": _ROOT}]}]),
+    parentRefs=_list(
+        _reference(GATEWAY_GROUP, "Gateway", sectionName=_DNS_NAME, port=_PORT), max_items=32
+    ),
+    hostnames=_list(_HOSTNAME, max_items=16),
+    rules=_default(_list(_RULE, max_items=16), [{"matches": [{"path": _ROOT}]}]),
 )
 
+# ReferenceGrant
 _SOURCE: Final = record("group kind namespace", group=_GROUP, kind=_KIND, namespace=_NAMESPACE)
 _TARGET: Final = record("group kind", group=_GROUP, kind=_KIND, name=_NAME)
-_GRANT: Final = record("from to", **{"from": _list(_SOURCE, 16, 1)}, to=_list(_TARGET, 16, 1))
+_GRANT: Final = record(
+    "from to",
+    **{"from": _list(_SOURCE, max_items=16, min_items=1)},
+    to=_list(_TARGET, max_items=16, min_items=1),
+)
 
 
 def _definition(
-    resource: Resource, short: str, spec: Object, status: Object | None, **columns: str
+    resource: Resource,
+    *,
+    short_names: list[str],
+    spec: Object,
+    status: Object | None,
+    columns: dict[str, str],
 ) -> Object:
+    """Return a CustomResourceDefinition; ``columns`` has the JSONPaths for ``kubectl get``."""
     schema = record("spec", apiVersion=TEXT, kind=TEXT, metadata={"type": "object"}, spec=spec)
-    shown = [{"name": name, "type": "string", "jsonPath": path} for name, path in columns.items()]
-    shown.append({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"})
-    version = {"served": True, "schema": {"openAPIV3Schema": schema}}
-    version["additionalPrinterColumns"] = shown
+    printer_columns = [
+        {"name": name, "type": "string", "jsonPath": path} for name, path in columns.items()
+    ]
+    printer_columns.append(
+        {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
+    )
+    version = {
+        "served": True,
+        "schema": {"openAPIV3Schema": schema},
+        "additionalPrinterColumns": printer_columns,
+    }
     if status is not None:
         schema["properties"]["status"] = status
         version["subresources"] = {"status": {}}
-    names = {"kind": resource.kind, "plural": resource.plural, "singular": resource.kind.lower()}
     return {
         "metadata": {"name": resource.qualified},
         "spec": {
             "group": resource.group,
-            "names": names | {"shortNames": short.split(), "categories": ["gateway-api"]},
+            "names": {
+                "kind": resource.kind,
+                "plural": resource.plural,
+                "singular": resource.kind.lower(),
+                "shortNames": short_names,
+                "categories": ["gateway-api"],
+            },
             "scope": "Namespaced" if resource.namespaced else "Cluster",
-            "versions": [version | {"name": e, "storage": e == "v1"} for e in ("v1", "v1beta1")],
+            "versions": [
+                version | {"name": "v1", "storage": True},
+                version | {"name": "v1beta1", "storage": False},
+            ],
         },
     }
 
@@ -243,21 +298,31 @@ def _definition(
 DEFINITIONS: Final = (
     _definition(
         kinds.CLASSES,
-        "gc",
-        _CLASS,
-        _pending("Accepted"),
-        Controller=".spec.controllerName",
-        Accepted='.status.conditions[?(@.type=="Accepted")].status',
+        short_names=["gc"],
+        spec=_CLASS,
+        status=_pending("Accepted"),
+        columns={
+            "Controller": ".spec.controllerName",
+            "Accepted": '.status.conditions[?(@.type=="Accepted")].status',
+        },
     ),
     _definition(
         kinds.GATEWAYS,
-        "gtw",
-        _GATEWAY,
-        _pending("Accepted", "Programmed"),
-        Class=".spec.gatewayClassName",
-        Address=".status.addresses[*].value",
-        Programmed='.status.conditions[?(@.type=="Programmed")].status',
+        short_names=["gtw"],
+        spec=_GATEWAY,
+        status=_pending("Accepted", "Programmed"),
+        columns={
+            "Class": ".spec.gatewayClassName",
+            "Address": ".status.addresses[*].value",
+            "Programmed": '.status.conditions[?(@.type=="Programmed")].status',
+        },
     ),
-    _definition(kinds.ROUTES, "", _ROUTE, OPAQUE, Hostnames=".spec.hostnames"),
-    _definition(kinds.GRANTS, "refgrant", _GRANT, None),
+    _definition(
+        kinds.ROUTES,
+        short_names=[],
+        spec=_ROUTE,
+        status=OPAQUE,
+        columns={"Hostnames": ".spec.hostnames"},
+    ),
+    _definition(kinds.GRANTS, short_names=["refgrant"], spec=_GRANT, status=None, columns={}),
 )

@@ -17,5 +17,8 @@ CLASS_NAME: Final = "podwire"
 CONTROLLER_NAME: Final = "podwire.dev/gateway-controller"
 # Each Gateway has a Deployment and a Service in this namespace.
 PROXY_NAMESPACE: Final = "podwire-gateway"
-# On those two and on the pods: the Gateway's "namespace/name", which may be too long for a label.
+# The annotation of that Deployment, its pods and that Service.  Its value is the Gateway's
+# "namespace/name", which may be too long for a label.
 GATEWAY_ANNOTATION: Final = "podwire.dev/gateway"
+# The label with which controllers mark the objects that they create for a Gateway.
+GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"

@@ -1,14 +1,25 @@
-"""Finds Gateways, listeners and routes that are not served, from the status of any controller."""
+"""Finds the Gateways, listeners and routes that are not served, from the status of any controller.
+
+An object is reported if its controller has set a standard condition to false, or if it is
+*unclaimed*: no controller has written its status at all.  Only the status decides whether an object
+is reported, because another controller may support what the built-in one rejects.  If ``reasons``
+then finds the cause, it replaces the controller's message, since it comes with a remedy.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import dig, items, namespace_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
-from podwire.emulator.kube.gateway import reasons
+from podwire.emulator.kube.gateway.findings import (
+    CONDITION,
+    UNCLAIMED,
+    about,
+)
 from podwire.emulator.kube.gateway.kinds import CLASSES, GATEWAYS, ROUTES
+from podwire.emulator.kube.gateway.reasons import route_faults, why_no_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -17,108 +28,172 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
+# The conditions that indicate a failure when they are false.
 _CONDITIONS: Final = ("Accepted", "Programmed", "ResolvedRefs")
-# The kinds of findings, and their remedies.
-_REJECTED: Final = (reasons.CONDITION, "Correct what the controller reports")
-_UNCLAIMED: Final = (reasons.UNCLAIMED, "Run a Gateway API controller, or correct the reference")
-_OTHER_KIND: Final = (reasons.UNCLAIMED, "Use an HTTPRoute, or the class of another controller")
 
-_Problem = tuple[tuple[str, str], str]
+
+class _ParentName(NamedTuple):
+    """A reference to a parent with its defaults filled in, so that equal ones compare equal."""
+
+    kind: str
+    namespace: str
+    name: str
+    section: str
+
+    def __str__(self) -> str:
+        text = f"{self.kind} {self.namespace}/{self.name}"
+        if self.section:
+            text += f" (section {self.section})"
+        return text
 
 
 def reported(
     objects: Mapping[str, Sequence[Object]], snapshot: GatewaySnapshot
 ) -> Iterator[Reason]:
-    """Yield each Gateway, listener and route that has a false condition or no controller.
+    """Yield a reason for each Gateway, listener and route with a false condition or no controller.
 
-    ``objects`` are by kind and group.  A known cause replaces the controller's report.
+    The keys of ``objects`` are kinds with their groups, such as ``Gateway.example.com``.
     """
-    for qualified, found in objects.items():
-        kind, _, group = qualified.partition(".")
-        has_listeners = kind in (GATEWAYS.kind, "ListenerSet")
-        if group != GATEWAY_GROUP or not (has_listeners or kind.endswith("Route")):
+    for qualified_kind, objects_of_kind in objects.items():
+        kind, _, group = qualified_kind.partition(".")
+        if group != GATEWAY_GROUP:
             continue
-        for obj in found:
-            problems = (_of_gateway if has_listeners else _of_route)(obj, snapshot)
-            own = [reasons.about(what, kind, obj, text, to) for (what, to), text in problems]
-            if own and kind == ROUTES.kind:
-                own = [*reasons.route_faults(snapshot, obj)] or own
-            elif own and kind == GATEWAYS.kind and not _is_claimed(obj):
-                own = [reasons.why_no_class(snapshot, obj) or own[0], *own[1:]]
-            yield from own
+        for obj in objects_of_kind:
+            if kind in (GATEWAYS.kind, "ListenerSet"):
+                yield from _gateway_reasons(snapshot, kind, obj)
+                yield from _listener_reasons(kind, obj)
+            elif kind.endswith("Route"):
+                yield from _route_reasons(snapshot, kind, obj)
 
 
-def _of_gateway(gateway: Object, snapshot: GatewaySnapshot) -> Iterator[_Problem]:
-    """Yield the problems of a Gateway, or of a ListenerSet, which has a parent and no class."""
+def _gateway_reasons(snapshot: GatewaySnapshot, kind: str, gateway: Object) -> Iterator[Reason]:
+    """Yield the problem of a Gateway, or of a ListenerSet, which has a parent and no class."""
     if failures := _failures(gateway.get("status")):
-        yield _REJECTED, f"has {failures}"
-    elif not _is_claimed(gateway) and (parent := dig(gateway, "spec", "parentRef")):
-        yield _unclaimed_for(_parent(parent, gateway), snapshot)
-    elif not _is_claimed(gateway):
-        yield _UNCLAIMED, f"is not claimed by any controller: {_class_problem(gateway, snapshot)}"
-    statuses = {str(dig(each, "name")): each for each in items(gateway, "status", "listeners")}
+        yield _rejected(kind, gateway, f"has {failures}")
+        return
+    if _is_claimed(gateway):
+        return
+    if kind == GATEWAYS.kind and (no_class := why_no_class(snapshot, gateway)):
+        yield no_class
+    elif reference := dig(gateway, "spec", "parentRef"):
+        yield _unclaimed_for_parent(snapshot, kind, gateway, _parent_name(reference, gateway))
+    else:
+        class_state = _describe_class(snapshot, gateway)
+        yield _unclaimed(kind, gateway, f"is not claimed by any controller: {class_state}")
+
+
+def _describe_class(snapshot: GatewaySnapshot, gateway: Object) -> str:
+    """Return the clause that explains an unclaimed Gateway by the status of its class."""
+    name = str(dig(gateway, "spec", "gatewayClassName"))
+    gateway_class = snapshot.get(CLASSES, "", name)
+    if failures := _failures(dig(gateway_class, "status")):
+        return f"its GatewayClass {name} has {failures}"
+    controller = dig(gateway_class, "spec", "controllerName")
+    return f"{controller} of its GatewayClass {name} has set no status"
+
+
+def _listener_reasons(kind: str, gateway: Object) -> Iterator[Reason]:
+    """Yield a reason for each listener that has a false condition or no status."""
+    statuses = {
+        str(dig(status, "name")): status for status in items(gateway, "status", "listeners")
+    }
     # A controller that rejects a whole Gateway reports on no listener.
     if not statuses:
         return
     for listener in items(gateway, "spec", "listeners"):
-        if (name := str(dig(listener, "name"))) not in statuses:
-            yield _UNCLAIMED, f"has the listener {name}, which no controller has claimed"
+        name = str(dig(listener, "name"))
+        if name not in statuses:
+            yield _unclaimed(
+                kind, gateway, f"has the listener {name}, which no controller has claimed"
+            )
         elif failures := _failures(statuses[name]):
-            yield _REJECTED, f"has the listener {name} with {failures}"
+            yield _rejected(kind, gateway, f"has the listener {name} with {failures}")
 
 
-def _class_problem(gateway: Object, snapshot: GatewaySnapshot) -> str:
-    name = str(dig(gateway, "spec", "gatewayClassName"))
-    found = snapshot.get(CLASSES, "", name)
-    if failures := _failures(dig(found, "status")):
-        return f"its GatewayClass {name} has {failures}"
-    return f"{dig(found, 'spec', 'controllerName')} of its GatewayClass {name} has set no status"
+def _route_reasons(snapshot: GatewaySnapshot, kind: str, route: Object) -> list[Reason]:
+    """Return what is wrong with a route; a known cause replaces the controller's report."""
+    references = items(route, "spec", "parentRefs")
+    if not references:
+        return [_unclaimed(kind, route, "is not claimed by any controller: it has no parentRefs")]
+    reasons: list[Reason] = []
+    for parent in dict.fromkeys(_parent_name(reference, route) for reference in references):
+        reasons += _reasons_for_parent(snapshot, kind, route, parent)
+    if reasons and kind == ROUTES.kind:
+        return [*route_faults(snapshot, route)] or reasons
+    return reasons
 
 
-def _of_route(route: Object, snapshot: GatewaySnapshot) -> Iterator[_Problem]:
-    parents = [_parent(each, route) for each in items(route, "spec", "parentRefs")]
-    if not parents:
-        yield _UNCLAIMED, "is not claimed by any controller: it has no parentRefs"
-    statuses = items(route, "status", "parents")
-    for parent in dict.fromkeys(parents):
-        own = [each for each in statuses if _parent(dig(each, "parentRef"), route) == parent]
-        gateway = snapshot.get(GATEWAYS, *parent[1:3]) if parent[0] == GATEWAYS.kind else None
-        if not own and gateway and snapshot.is_built_in(gateway) and route["kind"] != ROUTES.kind:
-            yield _OTHER_KIND, f"has the parent {_describe(*parent)}, which serves only HTTPRoutes"
-        elif not own:
-            yield _unclaimed_for(parent, snapshot)
-        for failures in filter(None, map(_failures, own)):
-            yield _REJECTED, f"has, for its parent {_describe(*parent)}, {failures}"
+def _reasons_for_parent(
+    snapshot: GatewaySnapshot, kind: str, route: Object, parent: _ParentName
+) -> Iterator[Reason]:
+    """Yield what a route's status reports for one parent, or that it has no entry for it."""
+    has_status = False
+    for status in items(route, "status", "parents"):
+        if _parent_name(dig(status, "parentRef"), route) != parent:
+            continue
+        has_status = True
+        if failures := _failures(status):
+            yield _rejected(kind, route, f"has, for its parent {parent}, {failures}")
+    if has_status:
+        return
+    if kind != ROUTES.kind and _is_built_in_gateway(snapshot, parent):
+        predicate = f"has the parent {parent}, which serves only HTTPRoutes"
+        remedy = "Use an HTTPRoute, or the class of another controller"
+        yield about(UNCLAIMED, kind, route, predicate, remedy)
+    else:
+        yield _unclaimed_for_parent(snapshot, kind, route, parent)
 
 
-def _unclaimed_for(parent: tuple[str, ...], snapshot: GatewaySnapshot) -> _Problem:
-    kind, namespace, name, _ = parent
-    is_missing = kind == "Gateway" and snapshot.get(GATEWAYS, namespace, name) is None
-    why = ", which does not exist" if is_missing else ""
-    return _UNCLAIMED, f"is not claimed by any controller for its parent {_describe(*parent)}{why}"
+def _is_built_in_gateway(snapshot: GatewaySnapshot, parent: _ParentName) -> bool:
+    if parent.kind != GATEWAYS.kind:
+        return False
+    gateway = snapshot.get(GATEWAYS, parent.namespace, parent.name)
+    return gateway is not None and snapshot.is_built_in(gateway)
 
 
-def _describe(kind: str, namespace: str, name: str, section: str) -> str:
-    return f"{kind} {namespace}/{name}" + (f" (section {section})" if section else "")
+def _parent_name(reference: object, child: Object) -> _ParentName:
+    return _ParentName(
+        kind=str(dig(reference, "kind") or GATEWAYS.kind),
+        namespace=str(dig(reference, "namespace") or namespace_of(child)),
+        name=str(dig(reference, "name") or ""),
+        section=str(dig(reference, "sectionName") or ""),
+    )
 
 
-def _parent(reference: object, child: Object) -> tuple[str, ...]:
-    """Return the kind, namespace, name and section of an object's parent."""
-    defaults = {"kind": "Gateway", "namespace": namespace_of(child), "name": "", "sectionName": ""}
-    return tuple(str(dig(reference, key) or default) for key, default in defaults.items())
+def _rejected(kind: str, obj: Object, predicate: str) -> Reason:
+    return about(CONDITION, kind, obj, predicate, "Correct what the controller reports")
+
+
+def _unclaimed(kind: str, obj: Object, predicate: str) -> Reason:
+    return about(
+        UNCLAIMED, kind, obj, predicate, "Run a Gateway API controller, or correct the reference"
+    )
+
+
+def _unclaimed_for_parent(
+    snapshot: GatewaySnapshot, kind: str, obj: Object, parent: _ParentName
+) -> Reason:
+    predicate = f"is not claimed by any controller for its parent {parent}"
+    if (
+        parent.kind == GATEWAYS.kind
+        and snapshot.get(GATEWAYS, parent.namespace, parent.name) is None
+    ):
+        predicate += ", which does not exist"
+    return _unclaimed(kind, obj, predicate)
 
 
 def _is_claimed(gateway: Object) -> bool:
-    """Return False for the status that the definition sets by default: Unknown and Pending."""
+    """Return whether a controller has replaced the default status, whose conditions are Unknown."""
     conditions = items(gateway, "status", "conditions")
-    return any(dig(each, "status") in ("True", "False") for each in conditions)
+    return any(dig(condition, "status") in ("True", "False") for condition in conditions)
 
 
 def _failures(status: object) -> str:
-    """Describe the false conditions of a status; "" if it has none."""
-    found = []
-    for each in items(status, "conditions"):
-        if dig(each, "type") in _CONDITIONS and each.get("status") == "False":
-            details = ": ".join(str(each[key]) for key in ("reason", "message") if each.get(key))
-            found.append(f"{each['type']}=False ({quoted(details)})")
-    return " and ".join(found)
+    """Describe the false conditions of a status, as in "Accepted=False (Invalid: text)", or ""."""
+    descriptions = []
+    for condition in items(status, "conditions"):
+        if dig(condition, "type") not in _CONDITIONS or condition.get("status") != "False":
+            continue
+        details = [str(condition[key]) for key in ("reason", "message") if condition.get(key)]
+        descriptions.append(f"{condition['type']}=False ({quoted(': '.join(details))})")
+    return " and ".join(descriptions)

@@ -11,28 +11,27 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Container, Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# The proxy speaks only plain HTTP/1 to backends.
+# The values of a Service port's ``appProtocol`` that the proxy cannot speak: it sends only plain
+# HTTP/1 to backends.
 OTHER_APP_PROTOCOLS: Final = ("kubernetes.io/h2c", "kubernetes.io/wss", "https", "grpc")
+# How long the proxy waits for a connection to an endpoint before it tries another one.
+CONNECT_TIMEOUT_S: Final = 5.0
+
+# What the built-in Gateway implements.
+_GATEWAY_FIELDS: Final = ("gatewayClassName", "listeners", "infrastructure")
+_PROTOCOLS: Final = ("HTTP", "HTTPS")
+_TLS_FIELDS: Final = ("mode", "certificateRefs")
+_ROUTE_FIELDS: Final = ("parentRefs", "hostnames", "rules")
+_RULE_FIELDS: Final = ("name", "matches", "filters", "backendRefs")
+_BACKEND_FIELDS: Final = ("group", "kind", "namespace", "name", "port", "weight")
 _FILTERS: Final = ("RequestHeaderModifier", "RequestRedirect", "URLRewrite")
+_MATCH_TYPES: Final = ("Exact", "PathPrefix")
+
 _NO_PARAMETERS: Final = "the built-in Gateway has no parameters; remove"
-
-
-def _others(obj: Object | None, supported: str, path: str) -> list[str]:
-    known = supported.split()
-    return [f"{path}.{key}" for key, value in (obj or {}).items() if value and key not in known]
-
-
-def _unsupported(parts: Iterable[str], reason: str = "UnsupportedValue") -> GatewayProblem | None:
-    listed = ", ".join(parts)
-    return (
-        GatewayProblem(reason, f"the built-in Gateway does not support {listed}")
-        if listed
-        else None
-    )
 
 
 def class_problem(gateway_class: Object | None) -> GatewayProblem | None:
@@ -52,18 +51,22 @@ def gateway_problem(gateway: Object) -> GatewayProblem | None:
             "InvalidParameters", f"{_NO_PARAMETERS} spec.infrastructure.parametersRef"
         )
     if spec.get("addresses"):
-        return _unsupported(["spec.addresses"], "UnsupportedAddress")
-    supported = "gatewayClassName listeners infrastructure"
+        return _unsupported(["spec.addresses"], reason="UnsupportedAddress")
+    supported = [*_GATEWAY_FIELDS]
+    # ListenerSets are not implemented, so the field may be present only if it admits none.
     if dig(spec, "allowedListeners", "namespaces", "from") in (None, "None"):
-        supported += " allowedListeners"
-    return _unsupported(_others(spec, supported, "spec"))
+        supported.append("allowedListeners")
+    return _unsupported(_other_fields(spec, supported, path="spec"))
 
 
 def listener_problem(listener: Object) -> GatewayProblem | None:
     """Return why a listener is not accepted, or None."""
-    if (protocol := listener["protocol"]) not in ("HTTP", "HTTPS"):
-        return _unsupported([f"the protocol {protocol}; use HTTP or HTTPS"], "UnsupportedProtocol")
-    parts = _others(listener.get("tls"), "mode certificateRefs", "tls")
+    protocol = listener["protocol"]
+    if protocol not in _PROTOCOLS:
+        return _unsupported(
+            [f"the protocol {protocol}; use HTTP or HTTPS"], reason="UnsupportedProtocol"
+        )
+    parts = _other_fields(listener.get("tls"), _TLS_FIELDS, path="tls")
     if len(items(listener, "tls", "certificateRefs")) > 1:
         parts.append("more than one of tls.certificateRefs")
     return _unsupported(parts)
@@ -71,21 +74,40 @@ def listener_problem(listener: Object) -> GatewayProblem | None:
 
 def route_problem(route: Object) -> GatewayProblem | None:
     """Return why an HTTPRoute is not accepted, or None."""
-    parts = _others(route.get("spec"), "parentRefs hostnames rules", "spec")
-    for number, rule in enumerate(items(route, "spec", "rules")):
-        parts += _rule_parts(rule, f"spec.rules[{number}]")
-    return _unsupported(dict.fromkeys(parts))
+    parts = _other_fields(route.get("spec"), _ROUTE_FIELDS, path="spec")
+    for index, rule in enumerate(items(route, "spec", "rules")):
+        parts += _unsupported_parts_of_rule(rule, path=f"spec.rules[{index}]")
+    return _unsupported(parts)
 
 
-def _rule_parts(rule: Object, path: str) -> Iterator[str]:
-    yield from _others(rule, "name matches filters backendRefs", path)
-    for number, backend in enumerate(items(rule, "backendRefs")):
-        supported = "group kind namespace name port weight"
-        yield from _others(backend, supported, f"{path}.backendRefs[{number}]")
-    for each in items(rule, "filters"):
-        if each["type"] not in _FILTERS:
-            yield f"the filter {each['type']} in {path}"
+def _unsupported_parts_of_rule(rule: Object, path: str) -> Iterator[str]:
+    """Yield a phrase for each field, filter and match type of a rule that is not implemented."""
+    yield from _other_fields(rule, _RULE_FIELDS, path)
+    for index, backend in enumerate(items(rule, "backendRefs")):
+        yield from _other_fields(backend, _BACKEND_FIELDS, path=f"{path}.backendRefs[{index}]")
+    for rule_filter in items(rule, "filters"):
+        if rule_filter["type"] not in _FILTERS:
+            yield f"the filter {rule_filter['type']} in {path}"
     for match in items(rule, "matches"):
-        for each in (match.get("path"), *items(match, "headers"), *items(match, "queryParams")):
-            if dig(each, "type") not in (None, "Exact", "PathPrefix"):
-                yield f"the match type {dig(each, 'type')} in {path}"
+        for condition in (
+            match.get("path"),
+            *items(match, "headers"),
+            *items(match, "queryParams"),
+        ):
+            match_type = dig(condition, "type")
+            if match_type is not None and match_type not in _MATCH_TYPES:
+                yield f"the match type {match_type} in {path}"
+
+
+def _other_fields(obj: Object | None, supported: Container[str], path: str) -> list[str]:
+    """Return the paths of the fields that have a value and are not among ``supported``."""
+    fields = obj or {}
+    return [f"{path}.{name}" for name, value in fields.items() if value and name not in supported]
+
+
+def _unsupported(parts: Sequence[str], reason: str = "UnsupportedValue") -> GatewayProblem | None:
+    """Return the problem that lists each unsupported part once, or None if there are none."""
+    if not parts:
+        return None
+    distinct = ", ".join(dict.fromkeys(parts))
+    return GatewayProblem(reason, f"the built-in Gateway does not support {distinct}")

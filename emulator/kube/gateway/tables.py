@@ -1,4 +1,9 @@
-"""Attaches routes to the Gateways of any controller, for trace, diagnosis and the map."""
+"""Computes the tables of any controller's Gateways, for trace, diagnosis and the map.
+
+``attachment`` derives a table from the specs alone.  That is not enough for an observer, which
+does not read Secrets and does not know what another controller supports.  So the tables here also
+contain the failures that the controller has written to the status.
+"""
 
 from __future__ import annotations
 
@@ -18,47 +23,68 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.gateway.references import Backend, GatewaySnapshot
 
 
-def _reported(statuses: Iterable[Object], kind: str) -> GatewayProblem | None:
-    for each in (each for status in statuses for each in items(status, "conditions")):
-        if (dig(each, "type"), dig(each, "status")) == (kind, "False"):
-            return GatewayProblem(
-                str(each.get("reason")), quoted(each.get("message") or each["type"])
-            )
-    return None
+def tables_of(snapshot: GatewaySnapshot) -> list[Table]:
+    """Return the tables of all Gateways."""
+    return [table_of(snapshot, gateway) for gateway in snapshot.all(GATEWAYS)]
 
 
 def table_of(snapshot: GatewaySnapshot, gateway: Object) -> Table:
     """Attach the routes to a Gateway, and add the rejections that only its controller knows."""
-    # A user's own definition may have no schema.
-    own = items(gateway, "spec", "listeners")
-    valid = [each for each in own if all(dig(each, key) for key in ("name", "port", "protocol"))]
-    spec = {**(gateway.get("spec") or {}), "listeners": valid}
+    # A user's own definition of the kind may have no schema, so required fields can be missing.
+    complete = [spec for spec in items(gateway, "spec", "listeners") if _is_complete(spec)]
+    spec = {**(gateway.get("spec") or {}), "listeners": complete}
     table = attach(snapshot, {**gateway, "spec": spec})
 
-    def checked(listener: Listener) -> Listener:
-        own = (e for e in items(gateway, "status", "listeners") if dig(e, "name") == listener.name)
-        problem = _reported(own, "ResolvedRefs")
-        is_fatal = problem is not None and problem.reason == "InvalidCertificateRef"
-        return listener._replace(bad_certificate=problem) if is_fatal else listener
-
-    def accepted(parent: Parent) -> Parent:
-        statuses = items(parent.route, "status", "parents")
-        own = (each for each in statuses if dig(each, "parentRef") == parent.reference)
-        if parent.problem or snapshot.is_built_in(gateway):
-            return parent
-        problem = _reported(own, "Accepted")
-        return parent._replace(problem=problem, hostnames={}) if problem else parent
-
-    listeners, parents = map(checked, table.listeners), map(accepted, table.parents)
-    return table._replace(listeners=(*listeners,), parents=(*parents,))
-
-
-def tables_of(snapshot: GatewaySnapshot) -> list[Table]:
-    """Return all Gateways with their routes."""
-    return [table_of(snapshot, each) for each in snapshot.all(GATEWAYS)]
+    listeners = tuple(_with_reported_certificate(listener, gateway) for listener in table.listeners)
+    table = table._replace(listeners=listeners)
+    if snapshot.is_built_in(gateway):
+        # ``attach`` has made the built-in controller's own decision; its status may be older.
+        return table
+    return table._replace(parents=tuple(map(_with_reported_rejection, table.parents)))
 
 
 def backends_of(table: Table) -> list[tuple[Object, Backend]]:
     """Return the backends to which a Gateway's accepted routes send requests, with each route."""
-    rules = ((e.route, rule) for e in table.parents if e.hostnames for rule in e.backends)
-    return [(route, each) for route, rule in rules for each in rule if each.weight]
+    used: list[tuple[Object, Backend]] = []
+    for parent in table.parents:
+        if not parent.hostnames:
+            continue
+        for rule_backends in parent.backends:
+            used += [(parent.route, backend) for backend in rule_backends if backend.weight]
+    return used
+
+
+def _is_complete(listener: object) -> bool:
+    return bool(dig(listener, "name") and dig(listener, "port") and dig(listener, "protocol"))
+
+
+def _with_reported_certificate(listener: Listener, gateway: Object) -> Listener:
+    """Return a listener with the problem of its certificate, if the Gateway's status has one."""
+    statuses = items(gateway, "status", "listeners")
+    own_statuses = [status for status in statuses if dig(status, "name") == listener.name]
+    problem = _false_condition(own_statuses, "ResolvedRefs")
+    if problem is None or problem.reason != "InvalidCertificateRef":
+        return listener
+    return listener._replace(bad_certificate=problem)
+
+
+def _with_reported_rejection(parent: Parent) -> Parent:
+    """Return a parent without its listeners, if the route's status says that it is rejected."""
+    if parent.problem:
+        return parent
+    statuses = items(parent.route, "status", "parents")
+    own_statuses = [status for status in statuses if dig(status, "parentRef") == parent.reference]
+    problem = _false_condition(own_statuses, "Accepted")
+    if problem is None:
+        return parent
+    return parent._replace(problem=problem, hostnames={})
+
+
+def _false_condition(statuses: Iterable[Object], type_: str) -> GatewayProblem | None:
+    """Return the reason and message of the first false condition of a type, or None."""
+    for status in statuses:
+        for condition in items(status, "conditions"):
+            if dig(condition, "type") == type_ and dig(condition, "status") == "False":
+                message = quoted(condition.get("message") or type_)
+                return GatewayProblem(str(condition.get("reason")), message)
+    return None

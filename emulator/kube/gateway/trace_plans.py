@@ -1,159 +1,267 @@
-"""Chooses the requests that test a Gateway, a route or a URL."""
+"""Chooses the requests with which ``podwire trace`` tests a Gateway, a route or a URL.
+
+A Gateway has no single address to test: each rule of each route is a different path through it.  So
+a plan has one example request for each match.  A route for ``*.shop.test`` with the matches
+``PathPrefix /cart`` and ``POST /orders`` gets the request ``GET http://any.shop.test/cart``, and a
+note that its second rule is not tested, since a trace sends only GET requests.
+
+If the objects already show that no request can succeed, the plan has that reason instead.
+"""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.counterfactuals import named
-from podwire.emulator.kube.gateway.attachment import ANY_HOST, covers
-from podwire.emulator.kube.gateway.entrances import entrances_of, outer_port, published
-from podwire.emulator.kube.gateway.kinds import GATEWAYS
-from podwire.emulator.kube.gateway.matching import (
-    Match,
-    Request,
-    match_request,
+from podwire.emulator.kube.gateway.attachment import (
+    ANY_HOST,
+    Listener,
+    Parent,
+    Table,
+    covers,
+    names_host,
 )
-from podwire.emulator.kube.gateway.reasons import (
+from podwire.emulator.kube.gateway.entrances import client_addresses, client_port
+from podwire.emulator.kube.gateway.findings import (
     MAX_LISTED,
     NO_RULE,
     UNCLAIMED,
     about,
-    parents_of,
-    why_closed,
-    why_rejected,
 )
+from podwire.emulator.kube.gateway.kinds import GATEWAYS
+from podwire.emulator.kube.gateway.matching import Match, Request, match_request, matches_of
+from podwire.emulator.kube.gateway.reasons import parents_of, why_closed, why_rejected
 from podwire.emulator.kube.gateway.tables import table_of, tables_of
-from podwire.emulator.kube.gateway.tracing import closest_gateway, names_host, why_unserved
+from podwire.emulator.kube.gateway.tracing import closest_gateway, why_unserved
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.gateway.attachment import Listener, Table
     from podwire.emulator.kube.gateway.references import GatewaySnapshot
 
 
-class Plan(NamedTuple):
-    """The requests, by scheme, to send to the addresses; none if the reason is known already.
+# The characters at which the literal start of a regular expression ends.
+_METACHARACTERS: Final = re.compile(r"[(\[.*?$\\]")
 
-    A request's ``host`` is "" if any will do.
-    """
+
+class Plan(NamedTuple):
+    """The requests that a trace sends, or the reason why none can succeed."""
 
     addresses: tuple[str, ...] = ()
+    # Pairs of a scheme and a request.  A request's ``host`` is "" if any will do.
     requests: tuple[tuple[str, Request], ...] = ()
     reason: Reason | None = None
+    # What the requests leave untested.
     note: str = ""
 
 
-def _plan(snapshot: GatewaySnapshot, table: Table, port: int) -> tuple[Plan, dict[int, Listener]]:
-    """Return a Gateway's addresses, and its listeners at a port, or all, by their indexes."""
-    gateway = table.gateway
-    outer = [outer_port(snapshot, table, each) for each in table.listeners]
-    own = {at: each for at, each in enumerate(table.listeners) if port in (0, outer[at])}
-    reason = why_closed(snapshot, table, own.values())
-    if reason is None and not own:
-        text = f"has no listener on port {port}, only on {listed(outer, MAX_LISTED)}"
-        reason = about(NO_RULE, "Gateway", gateway, text, "Use such a port, or add a listener")
-    inner = (
-        ip for each in entrances_of(snapshot, gateway) for ip in items(each, "spec", "clusterIPs")
-    )
-    addresses = published(gateway) or [each for each in inner if each != "None"]
-    if reason is None and not addresses:
-        controller = dig(snapshot.class_of(gateway), "spec", "controllerName")
-        text = f"has no address: its controller {controller} has published none"
-        reason = about(UNCLAIMED, "Gateway", gateway, text, "Check that the controller runs")
-    return (Plan(reason=reason), {}) if reason else (Plan((*addresses,)), own)
+class _Examples:
+    """Collects a request for each match of some routes, and a note for each that is untested."""
 
+    def __init__(self, snapshot: GatewaySnapshot, table: Table) -> None:
+        self._snapshot = snapshot
+        self._table = table
+        self.requests: list[tuple[str, Request]] = []
+        self.notes: list[str] = []
 
-def _example(match: Object, port: int, hostname: str) -> Request | None:
-    """Return a GET request that meets a match, or None."""
-    headers, query = items(match, "headers"), items(match, "queryParams")
-    is_literal = all(e.get("type") != "RegularExpression" for e in (*headers, *query))
-    is_safe = all((each["name"] + each["value"]).isprintable() for each in headers)
-    path = dig(match, "path", "value") or "/"
-    if dig(match, "path", "type") == "RegularExpression":
-        path = re.split(r"[(\[.*?$\\]", path.removeprefix("^"))[0] or "/"
-    target = quote(path, "/%!$&'()*+,;=:@")
-    target += f"?{urlencode([(each['name'], each['value']) for each in query])}" if query else ""
-    host = "" if hostname == ANY_HOST else hostname.replace("*", "any")
-    request = Request(port, host, target, headers=(*((e["name"], e["value"]) for e in headers),))
-    return request if is_literal and is_safe and match.get("method", "GET") == "GET" else None
+    def add_route(self, listener: Listener, parent: Parent) -> None:
+        """Add a request for each hostname and match that a route has on a listener."""
+        port = client_port(self._snapshot, self._table.gateway, listener)
+        for hostname in parent.hostnames.get(listener.name, ()):
+            for index, rule in enumerate(items(parent.route, "spec", "rules")):
+                for match in matches_of(rule):
+                    request = _example_request(match, listener.port, hostname)
+                    if request := self._checked(request, parent.route, index):
+                        scheme = listener.protocol.lower()
+                        self.requests.append((scheme, request._replace(port=port)))
 
-
-def _with_requests(
-    snapshot: GatewaySnapshot, table: Table, port: int, route: Object | None = None
-) -> Plan:
-    """Return a request for each listener, host name and match of a route, or of all routes."""
-    plan, listeners = _plan(snapshot, table, port)
-    requests, notes, is_attached = [], [], False
-    parents = [each for each in table.parents if route is None or each.route is route]
-    for listener, parent in ((e, p) for e in listeners.values() if not e.problem for p in parents):
-        outer, name = outer_port(snapshot, table, listener), named("HTTPRoute", parent.route)
-        rules = enumerate(items(parent.route, "spec", "rules"))
-        matches = [(at, each) for at, rule in rules for each in items(rule, "matches") or [{}]]
-        for host in parent.hostnames.get(listener.name, ()):
-            is_attached = True
-            for number, match in matches:
-                request = _example(match, listener.port, host)
-                found = request and match_request(table, request)
-                if request is None or not isinstance(found, Match):
-                    notes.append(f"trace has no GET request for rules[{number}] of {name}")
-                    continue
-                requests.append((listener.protocol.lower(), request._replace(port=outer)))
-                if found.route is not parent.route:
-                    other = named("HTTPRoute", found.route)
-                    notes.append(f"{other} takes precedence over rules[{number}] of {name}")
-    rejections = [*filter(None, (why_rejected(table, each) for each in parents))]
-    if requests or plan.reason:
-        notes += (each.cause for each in rejections if requests and route is None)
-        note = "; ".join([*dict.fromkeys(notes)][:MAX_LISTED])
-        return plan._replace(requests=(*dict.fromkeys(requests),), note=note)
-    if is_attached and notes:
-        raise UsageError(f"TO: {notes[0]}; trace a URL, or a backend's Service")
-    text = f"has no {named('HTTPRoute', route) if route else 'HTTPRoute'}"
-    text += f" on port {port}" if port else ""
-    empty = about(NO_RULE, "Gateway", table.gateway, text, "Name it in the parentRefs of a route")
-    return Plan(reason=next(iter(rejections), empty))
+    def _checked(self, request: Request | None, route: Object, rule_index: int) -> Request | None:
+        """Return a request if any rule serves it; add a note unless its own route does."""
+        rule_name = f"rules[{rule_index}] of {named('HTTPRoute', route)}"
+        result = None if request is None else match_request(self._table, request)
+        if not isinstance(result, Match):
+            self.notes.append(f"trace has no GET request for {rule_name}")
+            return None
+        if result.route is not route:
+            winner = named("HTTPRoute", result.route)
+            self.notes.append(f"{winner} takes precedence over {rule_name}")
+        return request
 
 
 def plan_object(snapshot: GatewaySnapshot, kind: str, obj: Object, port: int) -> Plan:
-    """Plan the trace of a Gateway or an HTTPRoute; ``port`` is 0 for all listeners."""
+    """Plan the trace of a Gateway or an HTTPRoute; ``port`` is 0 for all listeners.
+
+    Raises UsageError if the object may work, but trace cannot test it.
+    """
     if kind == GATEWAYS.kind:
-        return _with_requests(snapshot, table_of(snapshot, obj), port)
-    plans = [
-        _with_requests(snapshot, table, port, obj) if table and not reason else Plan(reason=reason)
-        for table, reason in parents_of(snapshot, obj)
-    ]
-    if not plans and items(obj, "spec", "parentRefs"):
-        raise UsageError(f"TO: trace follows only Gateways, and {named(kind, obj)} names none")
-    if not plans:
+        return _plan_requests(snapshot, table_of(snapshot, obj), port)
+    if not items(obj, "spec", "parentRefs"):
         return Plan(reason=about(UNCLAIMED, kind, obj, "has no parentRefs", "Name a Gateway"))
-    # The listeners of one Gateway have one plan.
-    first, *others = sorted(plans, key=lambda each: each.reason is not None)
-    notes = (
-        each.reason.cause if each.reason else f"the parent at {each.addresses[0]} was not tried"
-        for each in others
-        if each != first
-    )
-    return first._replace(note="; ".join(filter(None, dict.fromkeys((first.note, *notes)))))
+    plans = []
+    for table, reason in parents_of(snapshot, obj):
+        if table is None or reason is not None:
+            plans.append(Plan(reason=reason))
+        else:
+            plans.append(_plan_requests(snapshot, table, port, route=obj))
+    if not plans:
+        raise UsageError(f"TO: trace follows only Gateways, and {named(kind, obj)} names none")
+    return _first_working(plans)
+
+
+def _first_working(plans: Sequence[Plan]) -> Plan:
+    """Choose among the plans for a route's parents, and describe the others in the note."""
+    chosen, *others = sorted(plans, key=lambda plan: plan.reason is not None)
+    notes = []
+    if chosen.note:
+        notes.append(chosen.note)
+    for plan in others:
+        # References to several listeners of one Gateway have the same plan.
+        if plan == chosen:
+            continue
+        if plan.reason:
+            notes.append(plan.reason.cause)
+        else:
+            notes.append(f"the parent at {plan.addresses[0]} was not tried")
+    return chosen._replace(note="; ".join(dict.fromkeys(notes)))
 
 
 def plan_url(snapshot: GatewaySnapshot, request: Request) -> Plan | None:
-    """Plan the trace of a URL; None if no listener or route names its host."""
-    request = request._replace(host=(host := request.host.removesuffix(".")))
-    tables = [
-        table
-        for table in tables_of(snapshot)
-        if any(e.hostname != ANY_HOST and covers(e.hostname, host) for e in table.listeners)
-        or any(each.hostnames and names_host(each.route, host) for each in table.parents)
-    ]
+    """Plan the trace of a URL; return None if no listener or route names its host.
+
+    The plan has only the addresses, because the URL is the request.
+    """
+    request = request._replace(host=request.host.removesuffix("."))
+    tables = [table for table in tables_of(snapshot) if _names_explicitly(table, request.host)]
     if not tables:
         reason = why_unserved(snapshot, request)
-        return reason and Plan(reason=reason)
-    table, found = closest_gateway(tables, request)
-    reason = why_closed(snapshot, table, filter(None, [found.listener]))
-    return Plan(reason=reason) if reason else _plan(snapshot, table, request.port)[0]
+        return None if reason is None else Plan(reason=reason)
+    table, result = closest_gateway(tables, request)
+    listeners = [result.listener] if result.listener else []
+    if reason := why_closed(snapshot, table, listeners):
+        return Plan(reason=reason)
+    return _plan_addresses(snapshot, table, request.port)
+
+
+def _names_explicitly(table: Table, host: str) -> bool:
+    """Return whether the hostname of a listener, or of an attached route, covers a host.
+
+    Without hostnames, a Gateway serves any host, but that does not make every URL one of its own.
+    """
+    for listener in table.listeners:
+        if listener.hostname != ANY_HOST and covers(listener.hostname, host):
+            return True
+    return any(parent.hostnames and names_host(parent.route, host) for parent in table.parents)
+
+
+def _selected_listeners(snapshot: GatewaySnapshot, table: Table, port: int) -> list[Listener]:
+    """Return the listeners that clients reach at a port, or all listeners for port 0."""
+    if port == 0:
+        return [*table.listeners]
+    gateway, listeners = table.gateway, table.listeners
+    return [listener for listener in listeners if client_port(snapshot, gateway, listener) == port]
+
+
+def _plan_addresses(snapshot: GatewaySnapshot, table: Table, port: int) -> Plan:
+    """Return a plan with a Gateway's addresses, or with the reason why a port is unreachable."""
+    gateway = table.gateway
+    listeners = _selected_listeners(snapshot, table, port)
+    if reason := why_closed(snapshot, table, listeners):
+        return Plan(reason=reason)
+    if not listeners:
+        ports = [client_port(snapshot, gateway, listener) for listener in table.listeners]
+        predicate = f"has no listener on port {port}, only on {listed(ports, MAX_LISTED)}"
+        remedy = "Use such a port, or add a listener"
+        return Plan(reason=about(NO_RULE, "Gateway", gateway, predicate, remedy))
+    addresses = client_addresses(snapshot, gateway)
+    if not addresses:
+        controller = dig(snapshot.class_of(gateway), "spec", "controllerName")
+        predicate = f"has no address: its controller {controller} has published none"
+        remedy = "Check that the controller runs"
+        return Plan(reason=about(UNCLAIMED, "Gateway", gateway, predicate, remedy))
+    return Plan(addresses=tuple(addresses))
+
+
+def _plan_requests(
+    snapshot: GatewaySnapshot, table: Table, port: int, route: Object | None = None
+) -> Plan:
+    """Plan a request for each listener, hostname and match of one route, or of all routes."""
+    plan = _plan_addresses(snapshot, table, port)
+    if plan.reason:
+        return plan
+
+    parents = table.parents if route is None else table.parents_of(route)
+    examples = _Examples(snapshot, table)
+    for listener in _selected_listeners(snapshot, table, port):
+        if listener.problem:
+            continue
+        for parent in parents:
+            examples.add_route(listener, parent)
+    rejections = []
+    for parent in parents:
+        rejection = why_rejected(table, parent)
+        if rejection is not None:
+            rejections.append(rejection)
+
+    notes = examples.notes
+    if examples.requests:
+        # For a single route, ``_first_working`` reports the rejections.
+        if route is None:
+            notes += [rejection.cause for rejection in rejections]
+        distinct_notes = [*dict.fromkeys(notes)]
+        requests = tuple(dict.fromkeys(examples.requests))
+        return plan._replace(requests=requests, note="; ".join(distinct_notes[:MAX_LISTED]))
+    if notes:
+        raise UsageError(f"TO: {notes[0]}; trace a URL, or a backend's Service")
+    if rejections:
+        return Plan(reason=rejections[0])
+    return Plan(reason=_why_no_route(table, port, route))
+
+
+def _why_no_route(table: Table, port: int, route: Object | None) -> Reason:
+    """Explain that the selected listeners have no route, or not the one that is traced."""
+    predicate = "has no HTTPRoute"
+    if route is not None:
+        predicate = f"has no {named('HTTPRoute', route)}"
+    if port:
+        predicate += f" on port {port}"
+    return about(
+        NO_RULE, "Gateway", table.gateway, predicate, "Name it in the parentRefs of a route"
+    )
+
+
+def _example_request(match: Object, port: int, hostname: str) -> Request | None:
+    """Return a GET request that is likely to meet a match, or None if there is no safe one."""
+    headers, parameters = items(match, "headers"), items(match, "queryParams")
+    # Another method could change the application's data.
+    if match.get("method", "GET") != "GET":
+        return None
+    for condition in (*headers, *parameters):
+        if condition.get("type") == "RegularExpression":
+            return None
+    header_pairs = tuple((header["name"], header["value"]) for header in headers)
+    for name, value in header_pairs:
+        if not (name + value).isprintable():
+            return None
+
+    target = quote(_example_path(match), safe="/%!$&'()*+,;=:@")
+    if parameters:
+        pairs = [(parameter["name"], parameter["value"]) for parameter in parameters]
+        target += f"?{urlencode(pairs)}"
+    host = "" if hostname == ANY_HOST else hostname.replace("*", "any")
+    return Request(port=port, host=host, target=target, headers=header_pairs)
+
+
+def _example_path(match: Object) -> str:
+    """Return the path of a match; of a regular expression such as ``^/api/.*``, its start."""
+    path: str = dig(match, "path", "value") or "/"
+    if dig(match, "path", "type") != "RegularExpression":
+        return path
+    literal_start, *_ = _METACHARACTERS.split(path.removeprefix("^"))
+    return literal_start or "/"

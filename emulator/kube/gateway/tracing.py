@@ -1,57 +1,66 @@
-"""Predicts what a Gateway does with a request."""
+"""Predicts what a Gateway does with a request, for ``podwire trace``.
+
+The prediction uses the same matcher as the built-in proxy, and has up to three stages::
+
+    listener  Gateway edge, listener http (HTTP, port 80, any host)
+    rule      HTTPRoute shop, rules[0]: PathPrefix /cart
+    backend   Service cart:80 (75 %), Service canary:80 (25 %, no ready endpoints)
+
+A Gateway fails a request itself with 404 if no rule matches, with 500 if the chosen backend is
+invalid, and with 503 if that backend has no ready endpoints.  In the example, a quarter of the
+requests get 503.  Another controller may behave differently, so the caller compares the prediction
+with a real response, through ``Decision.applies``.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.counterfactuals import kubectl, named
-from podwire.emulator.kube.gateway.attachment import ANY_HOST, covers
+from podwire.emulator.kube.gateway.attachment import ANY_HOST, Listener, Table, names_host
+from podwire.emulator.kube.gateway.backend_reasons import why_invalid
 from podwire.emulator.kube.gateway.entrances import proxies_of
 from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
+from podwire.emulator.kube.gateway.findings import (
+    MAX_LISTED,
+    NO_RULE,
+    about,
+)
 from podwire.emulator.kube.gateway.kinds import ROUTES
 from podwire.emulator.kube.gateway.matching import (
     Match,
     Request,
     Unmatched,
+    has_prefix,
     match_request,
-    prefix_of,
+    matches_of,
 )
-from podwire.emulator.kube.gateway.reasons import (
-    MAX_LISTED,
-    NO_RULE,
-    about,
-    parents_of,
-    why_closed,
-    why_invalid,
-)
+from podwire.emulator.kube.gateway.reasons import parents_of, why_closed
+from podwire.emulator.kube.gateway.support import CONNECT_TIMEOUT_S
 from podwire.emulator.kube.gateway.tables import tables_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.gateway.attachment import Listener, Table
     from podwire.emulator.kube.gateway.references import Backend, GatewaySnapshot
-
-CONNECT_TIMEOUT_S: Final = 5.0
 
 
 class Decision(NamedTuple):
-    """What a Gateway does with a request.
+    """What a Gateway is predicted to do with a request."""
 
-    ``stages`` are kinds and summaries.  It responds itself with the error ``status`` to a ``share``
-    of the requests, and passes ``request`` to the ``backends``, each with its share.
-    """
-
+    # The steps that a trace shows: pairs of "listener", "rule" or "backend" and a summary.
     stages: tuple[tuple[str, str], ...] = ()
+    # If the Gateway fails requests itself: why, with which status, and which share of them.
     reason: Reason | None = None
     status: int = 0
     share: float = 1.0
+    # The backends that have ready endpoints, each with its share of the requests.
     backends: tuple[tuple[Backend, float], ...] = ()
-    # None if a controller other than the built-in one decides what it sends.
+    # The request as the backends receive it; None if another controller decides what it sends.
     request: Request | None = None
 
     @property
@@ -60,129 +69,242 @@ class Decision(NamedTuple):
         return CONNECT_TIMEOUT_S if self.request else 0.0
 
     def applies(self, status: int, *, is_tls_error: bool) -> bool:
-        """Return whether the Gateway fails requests, given the response to one of them."""
-        if self.reason is None or is_tls_error:
-            # Without a listener for the host, there is no certificate.
-            return self.reason is not None and len(self.stages) == 1
-        return self.share < 1 or status == self.status or min(status, self.status) >= 500
+        """Return whether a failure is predicted, and a real response is consistent with it."""
+        if self.reason is None:
+            return False
+        if is_tls_error:
+            # Only a request that found no listener, and so no certificate, has a single stage.
+            return len(self.stages) == 1
+        if self.share < 1:
+            # The one real request may have gone to a backend that works.
+            return True
+        # Controllers differ in which server error they use.
+        return status == self.status or (status >= 500 and self.status >= 500)
 
 
-def names_host(route: Object, host: str) -> bool:
-    return any(covers(each, host) for each in items(route, "spec", "hostnames"))
+class _Failure(NamedTuple):
+    """How the Gateway fails the requests that it assigns to one backend."""
 
-
-def why_unserved(
-    snapshot: GatewaySnapshot, request: Request, table: Table | None = None
-) -> Reason | None:
-    """Explain why no Gateway serves a route for a request; with a ``table``, also for its path."""
-    for route in snapshot.all(ROUTES):
-        is_own = table is not None and any(each.route is route for each in table.parents)
-        if not (
-            names_host(route, request.host) or (is_own and not items(route, "spec", "hostnames"))
-        ):
-            continue
-        rules = items(route, "spec", "rules")
-        prefixes = (prefix_of(each) for rule in rules for each in items(rule, "matches") or [{}])
-        if table is None or any(f"{request.path}/".startswith(f"{e}/") for e in prefixes):
-            reasons = [reason for _, reason in parents_of(snapshot, route)]
-            if reasons and all(reasons):
-                return reasons[0]
-    return None
-
-
-def closest_gateway(tables: Sequence[Table], request: Request) -> tuple[Table, Match | Unmatched]:
-    """Return the Gateway that comes closest to serving a request."""
-
-    def progress(found: Match | Unmatched) -> int:
-        return 3 if isinstance(found, Match) else bool(found.listener) + bool(found.routes)
-
-    return max(((e, match_request(e, request)) for e in tables), key=lambda e: progress(e[1]))
+    status: int
+    reason: Reason
+    # The words for the summary of the backends.
+    label: str
 
 
 def follow(
     snapshot: GatewaySnapshot, request: Request, receiver: tuple[str, int]
 ) -> Decision | None:
-    """Return what becomes of a request that ``receiver`` gets; None if that is no Gateway."""
-    tables = [e for e in tables_of(snapshot) if receiver[0] in proxies_of(snapshot, e.gateway)]
-    for port in (request.port, receiver[1]):
-        if own := [each for each in tables if any(e.port == port for e in each.listeners)]:
-            request = request._replace(port=port)
-            table, found = closest_gateway(own, request)
-            if isinstance(found, Match):
-                return _matched(snapshot, table, found, request)
-            return _missed(snapshot, table, found, request)
+    """Predict what becomes of a request that arrives at the address and port ``receiver``.
+
+    Return None if no Gateway listens there.
+    """
+    address, receiving_port = receiver
+    tables = [
+        table for table in tables_of(snapshot) if address in proxies_of(snapshot, table.gateway)
+    ]
+    # A listener has the port to which the client connects or, with some controllers, the pod's.
+    for port in (request.port, receiving_port):
+        listening = [table for table in tables if table.listeners_at(port)]
+        if not listening:
+            continue
+        request = request._replace(port=port)
+        table, result = closest_gateway(listening, request)
+        if isinstance(result, Match):
+            return _decide_matched(snapshot, table, result, request)
+        return _decide_unmatched(snapshot, table, result, request)
     return None
 
 
-def _listening(table: Table, listener: Listener) -> tuple[str, str]:
+def closest_gateway(tables: Sequence[Table], request: Request) -> tuple[Table, Match | Unmatched]:
+    """Return the first of the Gateways that come closest to serving a request, with its result."""
+
+    def progress(candidate: tuple[Table, Match | Unmatched]) -> tuple[bool, bool, bool]:
+        """Return whether the request finds a listener, a route and a rule."""
+        _, result = candidate
+        if isinstance(result, Match):
+            return True, True, True
+        return result.listener is not None, bool(result.routes), False
+
+    candidates = [(table, match_request(table, request)) for table in tables]
+    return max(candidates, key=progress)
+
+
+def why_unserved(
+    snapshot: GatewaySnapshot, request: Request, table: Table | None = None
+) -> Reason | None:
+    """Look for a route that is meant for a request but that no Gateway serves, and explain it.
+
+    ``table`` is the Gateway that received the request, if one did.
+    """
+    for route in snapshot.all(ROUTES):
+        if not _is_meant_for(route, request, table):
+            continue
+        reasons = [reason for _, reason in parents_of(snapshot, route)]
+        if reasons and all(reasons):
+            return reasons[0]
+    return None
+
+
+def _is_meant_for(route: Object, request: Request, table: Table | None) -> bool:
+    """Return whether a route would be likely to serve a request, if it were accepted."""
+    if table is None:
+        return names_host(route, request.host)
+    is_for_any_host = table.parents_of(route) and not items(route, "spec", "hostnames")
+    if not (is_for_any_host or names_host(route, request.host)):
+        return False
+    return any(has_prefix(match, request.path) for match in _all_matches([route]))
+
+
+def _all_matches(routes: Sequence[Object]) -> Iterator[Object]:
+    for route in routes:
+        for rule in items(route, "spec", "rules"):
+            yield from matches_of(rule)
+
+
+def describe_match(match: Object) -> str:
+    """Return the conditions of a match, such as ``PathPrefix /cart, header env=canary``."""
+    conditions = []
+    if method := match.get("method"):
+        conditions.append(method)
+    path_type = dig(match, "path", "type") or "PathPrefix"
+    conditions.append(f"{path_type} {dig(match, 'path', 'value') or '/'}")
+    for label, field in (("header", "headers"), ("query", "queryParams")):
+        conditions += [f"{label} {entry['name']}={entry['value']}" for entry in items(match, field)]
+    return ", ".join(conditions)
+
+
+def _listener_stage(table: Table, listener: Listener) -> tuple[str, str]:
     host = "any host" if listener.hostname == ANY_HOST else listener.hostname
     details = f"{listener.protocol}, port {listener.port}, {host}"
     return "listener", f"{named('Gateway', table.gateway)}, listener {listener.name} ({details})"
 
 
-def describe_match(match: Object) -> str:
-    """Return the conditions of a match, such as ``PathPrefix /cart, header env=canary``."""
-    path = f"{dig(match, 'path', 'type') or 'PathPrefix'} {dig(match, 'path', 'value') or '/'}"
-    headers = (f"header {each['name']}={each['value']}" for each in items(match, "headers"))
-    query = (f"query {each['name']}={each['value']}" for each in items(match, "queryParams"))
-    return ", ".join(filter(None, (match.get("method"), path, *headers, *query)))
-
-
-def _missed(snapshot: GatewaySnapshot, table: Table, miss: Unmatched, request: Request) -> Decision:
-    gateway, listener, message = table.gateway, miss.listener, miss.problem.message
-    stages = (_listening(table, listener), ("rule", message)) if listener else ()
-    if miss.routes:
-        rules = (each for route in miss.routes for each in items(route, "spec", "rules"))
-        matches = (f"[{describe_match(e)}]" for r in rules for e in items(r, "matches") or [{}])
-        text = f"has no rule for GET {request.target} at {request.host}; "
-        text += f"the rules for that host match only {listed(matches, MAX_LISTED)}"
-        remedy = "Send a request that one of them matches, or add a rule"
-        reason = about(NO_RULE, "HTTPRoute", miss.routes[0], text, remedy)
+def _decide_unmatched(
+    snapshot: GatewaySnapshot, table: Table, unmatched: Unmatched, request: Request
+) -> Decision:
+    """Predict the 404 for a request that no rule serves, with its most specific cause."""
+    listener, message = unmatched.listener, unmatched.problem.message
+    if listener is None:
+        stages = [("listener", message)]
+        listeners = []
     else:
-        hosts = [name for e in table.parents for names in e.hostnames.values() for name in names]
-        text = f"does not serve the host {request.host}: {message}"
-        text += f"; its routes serve {listed(hosts, MAX_LISTED)}" if hosts else ""
-        remedy = "Request a host that has a route, or add a route for this one"
-        reason = about(NO_RULE, "Gateway", gateway, text, remedy)
-    closed = why_closed(snapshot, table, filter(None, [listener]))
-    reason = closed or why_unserved(snapshot, request, table) or reason
-    return Decision(stages or (("listener", message),), reason, 404)
+        stages = [_listener_stage(table, listener), ("rule", message)]
+        listeners = [listener]
+    reason = why_closed(snapshot, table, listeners) or why_unserved(snapshot, request, table)
+    if reason is None and unmatched.routes:
+        reason = _why_no_rule(unmatched.routes, request)
+    elif reason is None:
+        reason = _why_no_host(table, request, message)
+    return Decision(stages=tuple(stages), reason=reason, status=404)
 
 
-def _matched(snapshot: GatewaySnapshot, table: Table, match: Match, request: Request) -> Decision:
-    rule = f"{named('HTTPRoute', match.route)}, rules[{match.number}]"
-    stages = _listening(table, match.listener), ("rule", f"{rule}: {describe_match(match.match)}")
-    sent = apply_filters(match, request)
-    if isinstance(sent, Redirect):
-        return Decision((*stages, ("backend", f"none: redirects to {sent.location}")))
-    total = sum(each.weight for each in match.backends)
-    if not total:
-        text = f"has no backend with a weight above 0 in rules[{match.number}]"
-        reason = about(NO_RULE, "HTTPRoute", match.route, text, "Add a backend, or a weight")
-        return Decision((*stages, ("backend", "none")), reason, 500)
-    parts, faults, backends = [], [], []
-    for at, each in ((at, each) for at, each in enumerate(match.backends) if each.weight):
-        share, service = each.weight / total, {"metadata": each._asdict()}
-        notes = [f"{share * 100:.3g} %"] if share < 1 else []
-        if invalid := why_invalid(snapshot, table, match.route, (match.number, at)):
-            faults.append((500, share, invalid))
-            notes.append("invalid")
-        elif each.endpoints:
-            backends.append((each, share))
-        elif not each.problem:
-            cause = f"{named('Service', service)} has no ready endpoints"
-            commands = [kubectl("describe", "service", service)]
-            subject = "Service", each.name, each.namespace
-            empty = Reason("endpoints-not-ready", cause, "See", commands, subject=subject)
-            faults.append((503, share, empty))
-            notes.append("no ready endpoints")
-        details = f" ({', '.join(notes)})" if notes else ""
-        parts.append(f"{named('Service', service)}:{each.port}{details}")
-    is_rewritten = (sent.host, sent.path) != (request.host, request.path)
-    summary = ", ".join(parts) + (f", as {sent.host}{sent.target}" if is_rewritten else "")
-    known = sent if snapshot.is_built_in(table.gateway) else None
-    found = Decision((*stages, ("backend", summary)), backends=(*backends,), request=known)
-    if not faults:
-        return found
-    share = sum(share for _, share, _ in faults) if len(faults) < len(parts) else 1.0
-    return found._replace(reason=faults[0][2], status=faults[0][0], share=share)
+def _why_no_rule(routes: Sequence[Object], request: Request) -> Reason:
+    """Explain that the routes for a request's host have no rule that matches it."""
+    matches = [f"[{describe_match(match)}]" for match in _all_matches(routes)]
+    predicate = (
+        f"has no rule for GET {request.target} at {request.host}; "
+        f"the rules for that host match only {listed(matches, MAX_LISTED)}"
+    )
+    remedy = "Send a request that one of them matches, or add a rule"
+    return about(NO_RULE, "HTTPRoute", routes[0], predicate, remedy)
+
+
+def _why_no_host(table: Table, request: Request, message: str) -> Reason:
+    """Explain that a Gateway has no listener or no route for a request's host."""
+    served: list[str] = []
+    for parent in table.parents:
+        for hostnames in parent.hostnames.values():
+            served += hostnames
+    predicate = f"does not serve the host {request.host}: {message}"
+    if served:
+        predicate += f"; its routes serve {listed(served, MAX_LISTED)}"
+    remedy = "Request a host that has a route, or add a route for this one"
+    return about(NO_RULE, "Gateway", table.gateway, predicate, remedy)
+
+
+def _decide_matched(
+    snapshot: GatewaySnapshot, table: Table, match: Match, request: Request
+) -> Decision:
+    """Predict the outcome of a request that a rule serves: a redirect, or its backends' shares."""
+    rule_name = f"{named('HTTPRoute', match.route)}, rules[{match.number}]"
+    rule_stage = "rule", f"{rule_name}: {describe_match(match.match)}"
+
+    def stages(backend_summary: str) -> tuple[tuple[str, str], ...]:
+        return _listener_stage(table, match.listener), rule_stage, ("backend", backend_summary)
+
+    forwarded = apply_filters(match, request)
+    if isinstance(forwarded, Redirect):
+        return Decision(stages(f"none: redirects to {forwarded.location}"))
+    total_weight = sum(backend.weight for backend in match.backends)
+    if not total_weight:
+        predicate = f"has no backend with a weight above 0 in rules[{match.number}]"
+        reason = about(NO_RULE, "HTTPRoute", match.route, predicate, "Add a backend, or a weight")
+        return Decision(stages("none"), reason=reason, status=500)
+
+    summaries = []
+    working = []
+    failures = []
+    failing_shares = []
+    for index, backend in enumerate(match.backends):
+        if not backend.weight:
+            continue
+        share = backend.weight / total_weight
+        failure = _failure_of(snapshot, table, match, index)
+        summaries.append(_describe_backend(backend, share, failure))
+        if failure is not None:
+            failures.append(failure)
+            failing_shares.append(share)
+        elif backend.endpoints:
+            working.append((backend, share))
+    summary = ", ".join(summaries)
+    if (forwarded.host, forwarded.path) != (request.host, request.path):
+        summary += f", as {forwarded.host}{forwarded.target}"
+
+    decision = Decision(stages(summary), backends=tuple(working))
+    if snapshot.is_built_in(table.gateway):
+        decision = decision._replace(request=forwarded)
+    if failures:
+        decision = decision._replace(reason=failures[0].reason, status=failures[0].status)
+        # If all backends fail, the share stays exactly 1, which their sum may miss by rounding.
+        if len(failures) < len(summaries):
+            decision = decision._replace(share=sum(failing_shares))
+    return decision
+
+
+def _failure_of(
+    snapshot: GatewaySnapshot, table: Table, match: Match, index: int
+) -> _Failure | None:
+    """Return how the requests for the matched rule's backend with an index fail, or None."""
+    if invalid := why_invalid(snapshot, table, match.route, match.number, index):
+        return _Failure(status=500, reason=invalid, label="invalid")
+    backend = match.backends[index]
+    # A problem that ``why_invalid`` ignores is something that another controller may support.
+    if backend.endpoints or backend.problem:
+        return None
+    service = _service_stub(backend)
+    reason = Reason(
+        kind="endpoints-not-ready",
+        cause=f"{named('Service', service)} has no ready endpoints",
+        remedy="See",
+        commands=[kubectl("describe", "service", service)],
+        subject=("Service", backend.name, backend.namespace),
+    )
+    return _Failure(status=503, reason=reason, label="no ready endpoints")
+
+
+def _describe_backend(backend: Backend, share: float, failure: _Failure | None) -> str:
+    """Return a summary such as ``Service web:80 (25 %, no ready endpoints)``."""
+    details = []
+    if share < 1:
+        details.append(f"{share * 100:.3g} %")
+    if failure is not None:
+        details.append(failure.label)
+    summary = f"{named('Service', _service_stub(backend))}:{backend.port}"
+    if details:
+        summary += f" ({', '.join(details)})"
+    return summary
+
+
+def _service_stub(backend: Backend) -> Object:
+    """Return enough of a backend's Service to name it, whether or not it exists."""
+    return {"metadata": {"namespace": backend.namespace, "name": backend.name}}

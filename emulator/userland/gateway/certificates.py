@@ -20,7 +20,7 @@ MAX_CACHED_CERTIFICATES: Final = 256
 
 
 class Certificates:
-    """The Secrets that match TLS_SECRETS."""
+    """Reads certificates from a cache of the Secrets that match TLS_SECRETS."""
 
     def __init__(self, secrets: Lister) -> None:
         self._secrets = secrets
@@ -37,8 +37,9 @@ class Certificates:
             return "does not exist, or is not of type kubernetes.io/tls"
         if not HAS_TLS:
             return f"cannot be used: {NO_TLS}"
-        is_valid = self._is_valid(self.pem(namespace, name))
-        return "" if is_valid else "has no matching certificate and key in PEM format"
+        if not self._is_valid(self.pem(namespace, name)):
+            return "has no matching certificate and key in PEM format"
+        return ""
 
 
 def _is_valid(pem: bytes) -> bool:

@@ -1,4 +1,9 @@
-"""The proxy's decisions: nginx's configuration for the listeners, and each request's outcome."""
+"""The proxy's decisions: nginx's configuration for the listeners, and each request's outcome.
+
+nginx.conf has only the listeners: their ports, server names and certificates.  Routes are not
+translated into locations, whose precedence differs from Gateway API's.  Instead, nginx passes each
+request to ``Router.handle``, so a change of routes or endpoints needs no reload.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +21,7 @@ from podwire.emulator.kube.gateway.matching import (
     is_misdirected,
     match_request,
 )
+from podwire.emulator.kube.gateway.support import CONNECT_TIMEOUT_S
 from podwire.emulator.userland.nginx.core.response import Forward
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 
@@ -23,11 +29,11 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.kube.gateway.attachment import Listener, Table
+    from podwire.emulator.kube.gateway.matching import Match
     from podwire.emulator.kube.gateway.references import Backend
     from podwire.emulator.userland.nginx.core.response import Outcome
     from podwire.emulator.userland.nginx.core.visit import Visit
 
-CONNECT_TIMEOUT_S: Final = 5.0
 READ_TIMEOUT_S: Final = 60.0
 # Unlike nginx, the proxy treats hop-by-hop headers as the standard says.
 _FORWARDING: Final = Forwarding()
@@ -51,21 +57,27 @@ $request_time [$route] $upstream_addr';
 def configuration(listeners: Sequence[Listener], files: Mapping[str, str], health_port: int) -> str:
     """Return nginx.conf; ``files`` has the certificate of each HTTPS listener, by its name."""
     health = 'access_log off; set $route ""; return 200 "ok";'
-    parts = [_HEAD, f"  server {{ listen {health_port}; listen [::]:{health_port}; {health} }}\n"]
-    # The first server of a port gets the names that no other has.
-    for each in sorted(listeners, key=lambda each: each.hostname != ANY_HOST):
-        port = f"{each.port} ssl" if each.name in files else each.port
-        lines = [f"listen {port}", f"listen [::]:{port}"]
-        if each.hostname != ANY_HOST:
-            lines.append(f"server_name {each.hostname}")
-        if path := files.get(each.name):
-            lines += [f"ssl_certificate {path}", f"ssl_certificate_key {path}"]
-        parts.append(f"  server {{ {'; '.join(lines)}; }}\n")
-    return "".join([*parts, "}\n"])
+    lines = [f"  server {{ listen {health_port}; listen [::]:{health_port}; {health} }}\n"]
+    # nginx gives the first server of a port the names that no other has.
+    for listener in sorted(listeners, key=lambda listener: listener.hostname != ANY_HOST):
+        lines.append(_server_block(listener, files.get(listener.name)))
+    return _HEAD + "".join(lines) + "}\n"
+
+
+def _server_block(listener: Listener, certificate_file: str | None) -> str:
+    """Return the line of nginx.conf for one listener; its file also contains the key."""
+    port = f"{listener.port} ssl" if certificate_file else str(listener.port)
+    directives = [f"listen {port}", f"listen [::]:{port}"]
+    if listener.hostname != ANY_HOST:
+        directives.append(f"server_name {listener.hostname}")
+    if certificate_file:
+        directives.append(f"ssl_certificate {certificate_file}")
+        directives.append(f"ssl_certificate_key {certificate_file}")
+    return f"  server {{ {'; '.join(directives)}; }}\n"
 
 
 class Router:
-    """Handles requests by the current ``table``; without one, each gets 404."""
+    """Handles requests by the Gateway's current table; without one, each gets 404."""
 
     def __init__(self) -> None:
         self._table: Table | None = None
@@ -73,14 +85,15 @@ class Router:
 
     def update(self, table: Table | None) -> None:
         """Replace the table; unchanged backends continue their round robin."""
-        self._table, before = table, self._upstreams
-        self._upstreams = {
-            each: before.get(each)
-            or Upstream(each.name, [Peer(*endpoint, max_fails=0) for endpoint in each.endpoints])
-            for parent in (table.parents if table else ())
-            for rule in parent.backends
-            for each in rule
-        }
+        previous = self._upstreams
+        self._table = table
+        self._upstreams = {}
+        if table is None:
+            return
+        for parent in table.parents:
+            for rule_backends in parent.backends:
+                for backend in rule_backends:
+                    self._upstreams[backend] = previous.get(backend) or _upstream_of(backend)
 
     def serves_name(self, port: int, server_name: str) -> bool:
         """Return whether a TLS handshake with this SNI may succeed."""
@@ -88,45 +101,49 @@ class Router:
 
     def handle(self, visit: Visit) -> Outcome:
         """Return the response, or the request to a backend; the access log names the cause."""
-        request = _request_of(visit)
         if self._table is None:
             return visit.fail(404)
+        request = _request_of(visit)
         server_name = visit.value("ssl_server_name")
         if is_misdirected(self._table, request, server_name):
-            visit.set_variable("route", f"the TLS server name {server_name} has another listener")
-            return visit.fail(421)
+            return _fail(visit, 421, f"the TLS server name {server_name} has another listener")
         match = match_request(self._table, request)
         if isinstance(match, Unmatched):
-            visit.set_variable("route", match.problem.message)
-            return visit.fail(404)
-        rule = f"{key_of(match.route)} rules[{match.number}]"
-        visit.set_variable("route", rule)
+            return _fail(visit, 404, match.problem.message)
+        return self._serve(visit, match, request)
+
+    def _serve(self, visit: Visit, match: Match, request: Request) -> Outcome:
+        """Apply the filters of the matched rule, and choose one of its backends."""
+        rule_name = f"{key_of(match.route)} rules[{match.number}]"
+        visit.set_variable("route", rule_name)
         # Filters come after the proxy's own headers, so that they can change those too.
-        sent = apply_filters(match, request._replace(headers=_forwarded(visit)))
-        if isinstance(sent, Redirect):
-            return visit.redirected(*sent)
+        filtered = apply_filters(match, request._replace(headers=_headers_for_backend(visit)))
+        if isinstance(filtered, Redirect):
+            return visit.redirected(filtered.status, filtered.location)
+
+        # nginx's $request_id is a random hexadecimal number.
         backend = by_weight(match.backends, int(visit.request.identifier, 16))
-        if backend is None or backend.problem:
-            cause = backend.problem.message if backend and backend.problem else "no backend"
-            visit.set_variable("route", f"{rule}: {cause}")
-            return visit.fail(500)
+        if backend is None:
+            return _fail(visit, 500, f"{rule_name}: no backend")
+        if backend.problem:
+            return _fail(visit, 500, f"{rule_name}: {backend.problem.message}")
         if not backend.endpoints:
-            visit.set_variable("route", f"{rule}: {backend.name} has no ready endpoints")
-            return visit.fail(503)
-        visit.request = visit.request._replace(headers=sent.headers)
+            return _fail(visit, 503, f"{rule_name}: {backend.name} has no ready endpoints")
+
+        visit.request = visit.request._replace(headers=filtered.headers)
         return Forward(
             upstream=self._upstreams[backend],
             host=backend.name,
             port=backend.port,
             tls=False,
-            method=sent.method,
-            target=sent.target,
+            method=filtered.method,
+            target=filtered.target,
             version="1.1",
             send_body=True,
             max_body=visit.max_body(),
             connect_s=CONNECT_TIMEOUT_S,
             read_s=READ_TIMEOUT_S,
-            tries=0,
+            tries=0,  # no limit
             retry_on=frozenset(("error", "timeout")),
             ends_with_client=True,
             responses=_FORWARDING,
@@ -135,30 +152,55 @@ class Router:
 
 def by_weight(backends: Sequence[Backend], draw: int) -> Backend | None:
     """Return the backend into whose share a large random number falls; None without weights."""
-    draw %= sum(each.weight for each in backends) or 1
-    for each in backends:
-        if draw < each.weight:
-            return each
-        draw -= each.weight
+    total_weight = sum(backend.weight for backend in backends)
+    if total_weight == 0:
+        return None
+    position = draw % total_weight
+    for backend in backends:
+        if position < backend.weight:
+            return backend
+        position -= backend.weight
     return None
 
 
+def _upstream_of(backend: Backend) -> Upstream:
+    # Readiness alone decides which endpoints get requests, so nginx must not count failures.
+    peers = [Peer(address, port, max_fails=0) for address, port in backend.endpoints]
+    return Upstream(backend.name, peers)
+
+
+def _fail(visit: Visit, status: int, cause: str) -> Outcome:
+    """Return an error response, and pass its cause to the access log."""
+    visit.set_variable("route", cause)
+    return visit.fail(status)
+
+
 def _request_of(visit: Visit) -> Request:
+    """Convert nginx's request to the matcher's; one without a host is for the proxy's address."""
     request = visit.request
-    target = origin_form(request.target)
-    host = visit.host or request.server[0]
-    return Request(request.server[1], host, target, request.method, request.headers)
+    address, port = request.server
+    return Request(
+        port=port,
+        host=visit.host or address,
+        target=origin_form(request.target),
+        method=request.method,
+        headers=request.headers,
+    )
 
 
-def _forwarded(visit: Visit) -> tuple[tuple[str, str], ...]:
+def _headers_for_backend(visit: Visit) -> tuple[tuple[str, str], ...]:
+    """Return the client's end-to-end headers, with the proxy's Host and X-Forwarded ones last."""
     request = visit.request
+    _, port = request.server
     host = authority_of(request.target) or request.header("Host")
-    own = {
+    own_headers = {
         "host": host,
         "x-forwarded-for": visit.value("proxy_add_x_forwarded_for"),
         "x-forwarded-host": host,
-        "x-forwarded-port": str(request.server[1]),
+        "x-forwarded-port": str(port),
         "x-forwarded-proto": visit.value("scheme"),
     }
-    kept = [each for each in _FORWARDING.apply(request.headers) if each[0].lower() not in own]
-    return (*kept, *((name.title(), value) for name, value in own.items() if value))
+    received = _FORWARDING.apply(request.headers)
+    kept = [(name, value) for name, value in received if name.lower() not in own_headers]
+    added = [(name.title(), value) for name, value in own_headers.items() if value]
+    return (*kept, *added)

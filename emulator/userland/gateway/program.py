@@ -24,19 +24,22 @@ from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.kube.gateway.attachment import Listener, Table
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 _CERTIFICATE: Final = "/etc/nginx/listener-{}.pem"
 
 
 class _Proxy:
+    """Keeps nginx and the router in line with the objects of one Gateway."""
+
     def __init__(self, ctx: ContainerContext, client: RestClient, health_port: int) -> None:
         self._ctx = ctx
         self._health_port = health_port
         self._namespace, _, self._name = flag_value(ctx.argv, "gateway", "").partition("/")
         self._changed = asyncio.Event()
         self._shared = SharedInformers(client, printed_log(ctx))
-        self._informers = {each: self._shared.informer(each) for each in INPUTS}
+        self._informers = {resource: self._shared.informer(resource) for resource in INPUTS}
         secrets = self._shared.informer(SECRETS, field_selector=TLS_SECRETS)
         for informer in (*self._informers.values(), secrets):
             informer.add_handler(lambda *_: self._changed.set())
@@ -46,9 +49,11 @@ class _Proxy:
         self._written: dict[str, bytes] = {}
 
     async def run(self) -> int:
+        """Serve until nginx exits, and return its exit code."""
         return await serve_and_follow(self._master, self._shared, self._update, self._follow)
 
     async def _follow(self, master: Master) -> None:
+        """Apply each batch of changes, and reload nginx if its listeners have changed."""
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -58,29 +63,44 @@ class _Proxy:
 
     def _update(self) -> bool:
         """Apply the current objects; return whether nginx's files have changed."""
-        snapshot = GatewaySnapshot(
-            lambda each: self._informers[each].lister.list(), self._certificates.problem
-        )
-        gateway = snapshot.get(GATEWAYS, self._namespace, self._name)
-        table = attach(snapshot, gateway) if gateway and snapshot.is_built_in(gateway) else None
+        table = self._current_table()
         self._router.update(table)
-        listeners = [each for each in (table.listeners if table else ()) if not each.problem]
-        # The pod that replaces this one serves a listener on its health port.
-        listeners = [each for each in listeners if each.port != self._health_port]
-        paths: dict[str, str] = {}
-        files: dict[str, bytes] = {}
-        for number, each in enumerate(listeners):
-            if gateway and each.protocol == "HTTPS":
-                secret = target_of(each.spec["tls"]["certificateRefs"][0], gateway)
-                paths[each.name] = _CERTIFICATE.format(number)
-                files[paths[each.name]] = self._certificates.pem(*secret)
-        files[CONFIG] = configuration(listeners, paths, self._health_port).encode()
+        files = self._files_for(table)
         if files == self._written:
             return False
         self._written = files
         for path, data in files.items():
             self._ctx.files.write(path, data)
         return True
+
+    def _current_table(self) -> Table | None:
+        """Return the Gateway's table, or None if it is deleted or has another controller now."""
+        snapshot = GatewaySnapshot(
+            lambda resource: self._informers[resource].lister.list(), self._certificates.problem
+        )
+        gateway = snapshot.get(GATEWAYS, self._namespace, self._name)
+        if gateway is None or not snapshot.is_built_in(gateway):
+            return None
+        return attach(snapshot, gateway)
+
+    def _files_for(self, table: Table | None) -> dict[str, bytes]:
+        """Return the contents of the certificates and of nginx.conf, by their paths."""
+        files: dict[str, bytes] = {}
+        listeners: list[Listener] = []
+        certificate_paths: dict[str, str] = {}
+        if table is not None:
+            for listener in table.listeners:
+                # A listener on this pod's health port is served by the pod that replaces it.
+                if listener.problem or listener.port == self._health_port:
+                    continue
+                if listener.protocol == "HTTPS":
+                    reference = listener.spec["tls"]["certificateRefs"][0]
+                    path = _CERTIFICATE.format(len(listeners))
+                    certificate_paths[listener.name] = path
+                    files[path] = self._certificates.pem(*target_of(reference, table.gateway))
+                listeners.append(listener)
+        files[CONFIG] = configuration(listeners, certificate_paths, self._health_port).encode()
+        return files
 
 
 async def run_proxy(ctx: ContainerContext) -> int:

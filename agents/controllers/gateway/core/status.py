@@ -1,11 +1,16 @@
-"""The status of the built-in controller's Gateways and routes."""
+"""Plans the status of the built-in controller's Gateways, their listeners and their routes.
+
+Gateway API has three standard conditions.  *Accepted* means that the spec is valid and supported,
+*ResolvedRefs* that the Secrets or Services that it refers to are usable, and *Programmed* that the
+proxy is running and has an address.  The first two follow from a Gateway's ``Table`` alone.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.gateway.core.classes import condition, stamped, update_status
-from podwire.agents.controllers.gateway.core.proxies import proxy_name
+from podwire.agents.controllers.gateway.core.proxies import ports_of, proxy_name
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import SERVICES
@@ -14,7 +19,7 @@ from podwire.emulator.kube.gateway.kinds import CONTROLLER_NAME, GATEWAYS, PROXY
 from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.controllers.shared.core.actions import Patch
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -25,91 +30,136 @@ if TYPE_CHECKING:
 def plan_gateway(
     snapshot: GatewaySnapshot, table: Table, deployment: Object | None, failure: str, now: float
 ) -> list[Patch]:
-    """Update a Gateway's status; ``failure`` is why its proxy's objects could not be written."""
-    gateway, name = table.gateway, proxy_name(table.gateway)
-    service = snapshot.get(SERVICES, PROXY_NAMESPACE, name)
-    assigned = items(service, "status", "loadBalancer", "ingress")
-    addresses = [{"type": "IPAddress", "value": each["ip"]} for each in assigned if "ip" in each]
-    accepted = condition("Accepted", table.problem)
-    if not table.problem and (rejected := [each.name for each in table.listeners if each.rejected]):
-        problem = GatewayProblem(
-            "ListenersNotValid", f"listeners not accepted: {', '.join(rejected)}"
-        )
-        has_others = len(rejected) < len(table.listeners)
-        accepted = condition("Accepted", problem) | {"status": str(has_others)}
-    where = f"{PROXY_NAMESPACE}/{name}"
-    waiting = None
-    if table.problem or all(each.problem for each in table.listeners):
-        waiting = GatewayProblem("Invalid", "the Gateway has no listener that can serve requests")
-    elif failure:
-        waiting = GatewayProblem("NoResources", failure)
-    elif not dig(deployment, "status", "availableReplicas"):
-        waiting = GatewayProblem("Pending", f"the Deployment {where} has no available pod")
-    elif not addresses:
-        waiting = GatewayProblem(
-            "AddressNotAssigned", f"the Service {where} has no external address"
-        )
-    programmed = condition("Programmed", waiting)
+    """Return the patch for a Gateway's status, if it needs one.
+
+    ``deployment`` is that of its proxy.  ``failure`` is why the proxy's objects could not be
+    written, or "".
+    """
+    gateway = table.gateway
+    service = snapshot.get(SERVICES, PROXY_NAMESPACE, proxy_name(gateway))
+    ingress = items(service, "status", "loadBalancer", "ingress")
+    addresses = [{"type": "IPAddress", "value": entry["ip"]} for entry in ingress if "ip" in entry]
+    not_programmed = _why_not_programmed(table, deployment, failure, has_address=bool(addresses))
+    conditions = [_accepted_condition(table), condition("Programmed", not_programmed)]
     status = {
         "addresses": addresses,
-        "conditions": stamped(gateway, gateway.get("status"), now, accepted, programmed),
-        "listeners": [_listener(table, each, waiting, now) for each in table.listeners],
+        "conditions": stamped(conditions, gateway, old_status=gateway.get("status"), now=now),
+        "listeners": [
+            _listener_status(table, listener, not_programmed, now) for listener in table.listeners
+        ],
     }
     return update_status(GATEWAYS, gateway, status)
 
 
-def _listener(
-    table: Table, listener: Listener, waiting: GatewayProblem | None, now: float
+def _accepted_condition(table: Table) -> Object:
+    """Return a Gateway's condition Accepted."""
+    rejected = [listener.name for listener in table.listeners if listener.rejected]
+    if table.problem or not rejected:
+        return condition("Accepted", table.problem)
+    problem = GatewayProblem("ListenersNotValid", f"listeners not accepted: {', '.join(rejected)}")
+    accepted = condition("Accepted", problem)
+    # While one listener is accepted, the Gateway is too, and the reason is only a warning.
+    if len(rejected) < len(table.listeners):
+        accepted["status"] = "True"
+    return accepted
+
+
+def _why_not_programmed(
+    table: Table, deployment: Object | None, failure: str, *, has_address: bool
+) -> GatewayProblem | None:
+    """Return the first thing that a Gateway lacks to serve requests, or None."""
+    proxy = f"{PROXY_NAMESPACE}/{proxy_name(table.gateway)}"
+    if not ports_of(table):
+        return GatewayProblem("Invalid", "the Gateway has no listener that can serve requests")
+    if failure:
+        return GatewayProblem("NoResources", failure)
+    if not dig(deployment, "status", "availableReplicas"):
+        return GatewayProblem("Pending", f"the Deployment {proxy} has no available pod")
+    if not has_address:
+        return GatewayProblem("AddressNotAssigned", f"the Service {proxy} has no external address")
+    return None
+
+
+def _listener_status(
+    table: Table, listener: Listener, gateway_not_programmed: GatewayProblem | None, now: float
 ) -> Object:
+    """Return a listener's entry in the Gateway's ``status.listeners``."""
+    not_programmed = None
     if problem := table.problem or listener.problem:
-        waiting = GatewayProblem("Invalid", problem.message)
-    elif waiting:
-        waiting = GatewayProblem("Pending", waiting.message)
-    conflicted = condition("Conflicted", GatewayProblem("NoConflicts", ""))
-    if listener.rejected and listener.rejected.reason == "ProtocolConflict":
-        conflicted = condition("Conflicted", listener.rejected) | {"status": "True"}
-    conditions = (
+        not_programmed = GatewayProblem("Invalid", problem.message)
+    elif gateway_not_programmed:
+        not_programmed = GatewayProblem("Pending", gateway_not_programmed.message)
+    conditions = [
         condition("Accepted", listener.rejected),
-        condition("Programmed", waiting),
+        condition("Programmed", not_programmed),
         condition("ResolvedRefs", listener.bad_certificate or listener.bad_kinds),
-        conflicted,
-    )
-    before = items(table.gateway, "status", "listeners")
-    old = next((each for each in before if dig(each, "name") == listener.name), None)
-    routes = {key_of(each.route) for each in table.parents if listener.name in each.hostnames}
+        _conflicted_condition(listener),
+    ]
+    routes = {key_of(parent.route) for parent in table.parents if listener.name in parent.hostnames}
+    old_status = _old_listener_status(table.gateway, listener.name)
     return {
         "name": listener.name,
         "supportedKinds": [ROUTE_KIND] if listener.admits_http_routes else [],
         "attachedRoutes": len(routes),
-        "conditions": stamped(table.gateway, old, now, *conditions),
+        "conditions": stamped(conditions, table.gateway, old_status=old_status, now=now),
     }
 
 
+def _conflicted_condition(listener: Listener) -> Object:
+    """Return the condition Conflicted, which unlike the others is true if there is a problem."""
+    if listener.rejected and listener.rejected.reason == "ProtocolConflict":
+        return condition("Conflicted", listener.rejected) | {"status": "True"}
+    return condition("Conflicted", GatewayProblem("NoConflicts", ""))
+
+
+def _old_listener_status(gateway: Object, name: str) -> object:
+    for status in items(gateway, "status", "listeners"):
+        if dig(status, "name") == name:
+            return status
+    return None
+
+
 def plan_routes(snapshot: GatewaySnapshot, tables: Iterable[Table], now: float) -> Iterator[Patch]:
-    """Update this controller's entries in each route's status, and keep those of others."""
-    parents: dict[str, list[Parent]] = {}
+    """Yield the patches for the status of routes; ``tables`` are all built-in Gateways."""
+    parents_by_route: dict[str, list[Parent]] = {}
     for table in tables:
         for parent in table.parents:
-            parents.setdefault(key_of(parent.route), []).append(parent)
+            parents_by_route.setdefault(key_of(parent.route), []).append(parent)
     for route in snapshot.all(ROUTES):
-        wanted = parents.get(key_of(route), [])
-        entries = []
-        # Entries keep their order, or two controllers would rearrange them for ever.
-        for old in items(route, "status", "parents"):
-            if dig(old, "controllerName") != CONTROLLER_NAME:
-                entries.append(old)
-            elif same := [each for each in wanted if each.reference == old.get("parentRef")]:
-                wanted.remove(same[0])
-                entries.append(_parent(same[0], old, now))
-        entries += [_parent(each, None, now) for each in wanted]
-        if entries != items(route, "status", "parents"):
+        old_entries = items(route, "status", "parents")
+        entries = _updated_entries(old_entries, parents_by_route.get(key_of(route), []), now)
+        if entries != old_entries:
             yield from update_status(ROUTES, route, {"parents": entries})
 
 
-def _parent(parent: Parent, old: Object | None, now: float) -> Object:
+def _updated_entries(
+    old_entries: Sequence[Object], parents: Sequence[Parent], now: float
+) -> list[Object]:
+    """Return a route's ``status.parents`` with one entry of this controller for each parent.
+
+    The entries of other controllers stay.  All keep their order, or two controllers would rearrange
+    them forever.
+    """
+    entries = []
+    without_entry = [*parents]
+    for old in old_entries:
+        if dig(old, "controllerName") != CONTROLLER_NAME:
+            entries.append(old)
+            continue
+        # An entry whose parent is no longer referenced is dropped.
+        for parent in without_entry:
+            if parent.reference == old.get("parentRef"):
+                entries.append(_parent_status(parent, old, now))
+                without_entry.remove(parent)
+                break
+    return entries + [_parent_status(parent, None, now) for parent in without_entry]
+
+
+def _parent_status(parent: Parent, old_status: Object | None, now: float) -> Object:
+    """Return a parent's entry in the route's ``status.parents``."""
     conditions = condition("Accepted", parent.problem), condition("ResolvedRefs", parent.unresolved)
     return {
         "parentRef": parent.reference,
         "controllerName": CONTROLLER_NAME,
-        "conditions": stamped(parent.route, old, now, *conditions),
+        "conditions": stamped(conditions, parent.route, old_status=old_status, now=now),
     }

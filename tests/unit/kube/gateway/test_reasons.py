@@ -86,7 +86,7 @@ def test_a_gateway_is_closed_if_it_is_rejected_or_all_listeners_in_question_fail
     def cause(edge: Object, *indexes: int) -> tuple[str, str] | None:
         snapshot = snapshot_of(edge)
         table = table_of(snapshot, edge)
-        reason = why_closed(snapshot, table, (table.listeners[index] for index in indexes))
+        reason = why_closed(snapshot, table, [table.listeners[index] for index in indexes])
         return reason and (reason.cause, reason.remedy)
 
     edge = gateway("edge", https("a", secret="x"), https("b", 444, secret="y"), listener("http"))

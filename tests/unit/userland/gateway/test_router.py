@@ -13,7 +13,7 @@ from podwire.emulator.kube.gateway.references import Backend
 from podwire.emulator.userland.gateway.core import Router, by_weight, configuration
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.response import Forward
-from podwire.emulator.userland.nginx.core.site import Site
+from podwire.emulator.userland.nginx.core.site import NginxSite
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 from podwire.emulator.userland.nginx.core.variables import Request
 from tests.support.gateway_snapshots import attached, endpoint_slice, https, ready_service, service
@@ -48,7 +48,9 @@ def router_of(*objects: Object) -> Router:
 
 
 def handled(router: Router, **fields: Any) -> tuple[Outcome, Visit]:
-    site = Site(CONFIG, {}, files=FILES, hostname="proxy", version="1.27.0", content=router.handle)
+    site = NginxSite(
+        CONFIG, {}, files=FILES, hostname="proxy", version="1.27.0", content=router.handle
+    )
     visit = site.visit(GET._replace(**fields), 0)
     return visit.begin(), visit
 
