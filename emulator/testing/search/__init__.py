@@ -1,6 +1,24 @@
 """Random faults (``Cluster.chaos``), and the search for the smallest schedule that fails a test.
 
-In one run, ``chaos`` finds its ``targets``, injects the steps that ``core/generator`` draws, and
-waits for the ``recovery``.  ``explorer`` repeats ``runs`` in forked ``workers``, and passes the
-first failure to ``core/shrinker``; the result is a ``replay_file``.
+The decisions are in ``core``; start with its ``guide``, which explains the idea of the search.
+
+One ``chaos()`` block, with or without a search:
+
+- ``cluster_chaos`` is the public method, and ``record`` what it returns.
+- ``plan`` holds what the pytest plugin has decided for the run, such as a seed or a replay.
+- ``chaos`` finds the ``targets``, passes faults to the ``injection``, and finally waits for the
+  ``recovery`` of pods and the ``fabric_recovery`` of BGP.
+
+A search (``explore=N``) runs a test many times:
+
+- ``explorer`` runs it without faults and then as ``core/guide`` chooses, and shrinks the first
+  failure.  ``runs`` defines the input and the outcome of one run.
+- ``lines`` reports the lines that a run executes; ``sites`` records them and reacts with faults.
+- The result is a ``replay_file`` or, if all runs pass, a ``tally``.
+
+Runs are cheap because they are forks of one started cluster:
+
+- ``workers`` forks them, and ``snapshots`` gives each the cluster's files as they were.
+- ``setup_effects`` decides whether they can also share the test's code before ``chaos()``.
+- ``skipped_teardown`` saves them the deletion of their pods.
 """

@@ -1,4 +1,11 @@
-"""Runs a test with the faults that ``core/guide`` chooses, and shrinks the first failure."""
+"""Runs a test with the faults that ``core/guide`` chooses, and shrinks the first failure.
+
+The result of a search must depend only on its seed, although its runs are parallel and the guide
+learns from them.  So the guide does not learn from whichever runs happen to be finished.  Run N
+is chosen from exactly the first ``_results_needed(N)`` runs, and waits for these if necessary:
+counted from 0, run 5 knows the first 4 results, and run 60 the first 49.  Results are also read in
+the order of the runs, so the first failure is the same with any number of CPUs.
+"""
 
 from __future__ import annotations
 
@@ -37,11 +44,13 @@ LAG_DIVISOR: Final = 6
 
 
 class Result(NamedTuple):
-    """``run`` is None if the search passed; otherwise it ended with ``outcome``."""
+    """The result of a search."""
 
     summary: str
+    # If the search failed: the run to report, and the outcome of the run that first failed.
     run: Run | None = None
     outcome: Outcome | Died | None = None
+    # False if the run did not fail in the same way when it was repeated.
     replays: bool = True
     # The distinct errors of served code in runs that passed.
     served_errors: tuple[str, ...] = ()
@@ -55,127 +64,162 @@ def explore(
     tally: Tally,
     progress: Callable[[str], None],
 ) -> Result:
-    """Search in ``count`` runs, which ``seed`` determines."""
+    """Run a test without faults, and then up to ``count`` times with faults that ``seed`` decides.
+
+    ``limit_s`` is the user's limit for the virtual time of a run, if there is one.  ``tally``
+    receives the runs that pass, and ``progress`` the messages for the user.
+    """
     began_at = time.monotonic()
-    calm = Run(Choice(seed, steps=()), limit_s or FIRST_LIMIT_S, setup_seed=seed)
-    calm = calm._replace(records=True, skips_teardown=True)
-    ((calm, first),) = workers.results([calm], replacement=_with_teardown)
-    if isinstance(first, Died):
-        return Result("The first run, without faults, ended abnormally.", calm, first)
-    if first.failure or first.is_skipped:
-        return Result("The test fails without any fault.", calm, first)
-    workers.limit_s = REAL_MARGIN_S + REAL_FACTOR * (time.monotonic() - began_at)
-    limit_s = limit_s or math.ceil(first.virtual_s * LIMIT_FACTOR + LIMIT_MARGIN_S)
-    guide = Guide(seeded_rng(seed, "guide").random, first.reached)
-    setup_seed = seed if first.shares_setup else None
-    template = calm._replace(limit_s=limit_s, lengths_s=first.lengths_s, setup_seed=setup_seed)
-    passed: deque[tuple[Run, Outcome]] = deque()
-    tally.add("Without faults", first)
-    reported_at = began_at
-    results = workers.results(
-        _runs(guide, template, count, passed), _results_needed, _with_teardown
+    calm_run = Run(
+        choice=Choice(seed, steps=()),
+        limit_s=limit_s or FIRST_LIMIT_S,
+        setup_seed=seed,
+        records=True,
+        skips_teardown=True,
     )
+    ((calm_run, calm),) = workers.results([calm_run], replacement=_with_teardown)
+    if isinstance(calm, Died):
+        return Result("The first run, without faults, ended abnormally.", calm_run, calm)
+    if calm.failure or calm.is_skipped:
+        return Result("The test fails without any fault.", calm_run, calm)
+    workers.limit_s = REAL_MARGIN_S + REAL_FACTOR * (time.monotonic() - began_at)
+    tally.add("Without faults", calm)
+
+    template = calm_run._replace(
+        limit_s=limit_s or math.ceil(calm.virtual_s * LIMIT_FACTOR + LIMIT_MARGIN_S),
+        lengths_s=calm.lengths_s,
+        setup_seed=seed if calm.shares_setup else None,
+    )
+    guide = Guide(seeded_rng(seed, "guide").random, calm.reached)
+    passed: deque[tuple[Run, Outcome]] = deque()
+    runs = _guided_runs(guide, template, count, passed)
+    results = workers.results(runs, needs=_results_needed, replacement=_with_teardown)
+    reported_at = began_at
     for number, (run, outcome) in enumerate(results, 1):
-        where = f"Run {number} of {count} (seed {run.choice.seed})"
+        run_name = f"Run {number} of {count} (seed {run.choice.seed})"
         if isinstance(outcome, Died):
-            return Result(f"{where} ended abnormally.", run, outcome)
+            return Result(f"{run_name} ended abnormally.", run, outcome)
         if outcome.failure:
             results.close()
-            found = f"{where} failed with {counted(len(outcome.injected), 'fault')}."
-            progress(f"{found} Shrinking; the error is:\n{outcome.traceback.rstrip()}")
-            return _Shrinker(workers, run, outcome).result(found)
+            summary = f"{run_name} failed with {counted(len(outcome.injected), 'fault')}."
+            progress(f"{summary} Shrinking; the error is:\n{outcome.traceback.rstrip()}")
+            return _Shrinker(workers, run, outcome).result(summary)
         if time.monotonic() > reported_at + PROGRESS_EVERY_S:
             reported_at = time.monotonic()
             progress(f"{number} of {count} runs passed.")
         passed.append((run, outcome))
-        tally.add(where, outcome)
-    return Result(tally.summary(), served_errors=(*tally.errors.values(),))
+        tally.add(run_name, outcome)
+    return Result(tally.summary(), served_errors=tuple(tally.errors.values()))
 
 
 def _with_teardown(run: Run, outcome: Outcome | Died) -> Run | None:
-    needs_it = isinstance(outcome, Outcome) and outcome.needs_teardown
-    return run._replace(skips_teardown=False) if needs_it else None
+    """Return the run to repeat if skipping its teardown may have changed its outcome."""
+    if isinstance(outcome, Outcome) and outcome.needs_teardown:
+        return run._replace(skips_teardown=False)
+    return None
 
 
 def _results_needed(number: int) -> int:
-    """Return from how many runs a run learns; it is the same for any number of CPUs.
+    """Return from how many earlier runs the guide has learned when it chooses a run, from 0.
 
     Early runs profit most from the latest results.  Later, more of them run in parallel.
     """
     return max(0, number - 1 - number // LAG_DIVISOR)
 
 
-def _runs(
+def _guided_runs(
     guide: Guide, template: Run, count: int, passed: deque[tuple[Run, Outcome]]
 ) -> Iterator[Run]:
     """Yield the runs of a search; the caller appends their outcomes to ``passed``."""
-    first = template.choice.seed
+    search_seed = template.choice.seed
+    learned = 0
     for number in range(count):
-        for _ in range(_results_needed(number) - _results_needed(number - 1)):
+        while learned < _results_needed(number):
             run, outcome = passed.popleft()
             guide.learn(run.choice, outcome.injected, outcome.reached)
-        seed = seeded_rng(first, "explore", str(number)).getrandbits(31) if number else first
+            learned += 1
+        if number == 0:
+            seed = search_seed
+        else:
+            seed = seeded_rng(search_seed, "explore", str(number)).getrandbits(31)
         yield template._replace(choice=guide.choose(number, seed))
 
 
 class _Shrinker:
-    """Tries schedules with the seed of a failed run."""
+    """Runs the schedules that ``core/shrinker`` proposes, with the seed of a failed run."""
 
     def __init__(self, workers: Workers[Run, Outcome], run: Run, outcome: Outcome) -> None:
         self._workers = workers
-        self._run = run.having(steps=in_order(outcome.injected), guidance=None)
-        self._run = self._run._replace(records=False, skips_teardown=False)
-        self._outcome = outcome
+        # The failed run, with its faults as a fixed schedule.
+        fixed = run.having(steps=in_order(outcome.injected), guidance=None)
+        self._run = fixed._replace(records=False, skips_teardown=False)
+        self._original = outcome
+        # For each schedule that was run: the faults that began if it failed like the original, and
+        # otherwise None.
         self._tried: dict[Schedule, Schedule | None] = {}
-        self._runs = 0
+        self._run_count = 0
 
-    def result(self, found: str) -> Result:
-        """Confirm the failure and shrink it."""
+    def result(self, summary: str) -> Result:
+        """Confirm the failure and shrink it; ``summary`` is the sentence that reports it."""
         steps = self._first_failing([self._run.choice.steps or ()])
         if steps is None:
-            return Result(found, self._run, self._outcome, replays=False)
+            return Result(summary, self._run, self._original, replays=False)
         # Without the random delays, the faults have the same effect in ``schedule()``.
         needs_jitter = not self._drop_jitter(steps)
         if steps:
-            steps = in_order(shrink(steps, self._first_failing, self._outcome.hosts))
-        is_exhausted = self._runs >= MAX_SHRINK_RUNS
-        needs_jitter = needs_jitter and not self._drop_jitter(steps)
-        runs = counted(self._runs, "run")
-        if not steps:
-            found += " With this seed, the test fails without any fault."
-        elif is_exhausted:
-            found += f" Shrinking stopped at {counted(len(steps), 'fault')}, after {runs}."
-        else:
-            found += f" Shrunk to {counted(len(steps), 'fault')} in {runs}."
+            steps = in_order(shrink(steps, self._first_failing, self._original.hosts))
+        is_exhausted = self._run_count >= MAX_SHRINK_RUNS
         if needs_jitter:
-            found += " The failure also depends on the timing that the seed chose."
-        return Result(found, self._run.having(steps=steps), self._outcome)
+            # The simpler schedule may no longer need them.
+            needs_jitter = not self._drop_jitter(steps)
+
+        faults, runs = counted(len(steps), "fault"), counted(self._run_count, "run")
+        if not steps:
+            summary += " With this seed, the test fails without any fault."
+        elif is_exhausted:
+            summary += f" Shrinking stopped at {faults}, after {runs}."
+        else:
+            summary += f" Shrunk to {faults} in {runs}."
+        if needs_jitter:
+            summary += " The failure also depends on the timing that the seed chose."
+        return Result(summary, self._run.having(steps=steps), self._original)
 
     def _drop_jitter(self, steps: Schedule) -> bool:
-        """Continue without the random delays if the failure does not need them."""
-        self._runs += 1
+        """Return whether a schedule fails without the random delays, and if so, stop using them."""
+        self._run_count += 1
         ((_, outcome),) = self._workers.results([self._run.having(steps=steps, jitter_us=None)])
-        if not isinstance(outcome, Outcome) or outcome.failure != self._outcome.failure:
+        if self._failing_steps(outcome) is None:
             return False
         self._run = self._run.having(jitter_us=None)
+        # The earlier results were obtained with the delays.
         self._tried = {steps: steps}
         return True
 
     def _first_failing(self, candidates: Iterable[Schedule]) -> Schedule | None:
-        # Only results that are read count, so the number of workers makes no difference.
-        ordered = [*dict.fromkeys(map(in_order, candidates))]
-        new = [each for each in ordered if each not in self._tried]
-        runs = (
-            self._run.having(steps=each) for each in new[: max(0, MAX_SHRINK_RUNS - self._runs)]
-        )
+        """Return the faults that began in the first candidate that fails like the original.
+
+        Workers run later candidates in advance.  Only the results that are read here are counted
+        and remembered, so the number of workers makes no difference.
+        """
+        distinct = [*dict.fromkeys(map(in_order, candidates))]
+        untried = [steps for steps in distinct if steps not in self._tried]
+        runs_left = max(0, MAX_SHRINK_RUNS - self._run_count)
+        runs = (self._run.having(steps=steps) for steps in untried[:runs_left])
         with contextlib.closing(self._workers.results(runs)) as results:
-            for steps in ordered:
-                if steps not in self._tried and (result := next(results, None)) is not None:
-                    outcome = result[1]
-                    self._runs += 1
-                    self._tried[steps] = None
-                    if isinstance(outcome, Outcome) and outcome.failure == self._outcome.failure:
-                        self._tried[steps] = in_order(outcome.injected)
-                if (failing := self._tried.get(steps)) is not None:
-                    return failing
+            for steps in distinct:
+                if steps not in self._tried:
+                    result = next(results, None)
+                    if result is None:  # no runs are left
+                        continue
+                    _, outcome = result
+                    self._run_count += 1
+                    self._tried[steps] = self._failing_steps(outcome)
+                if self._tried[steps] is not None:
+                    return self._tried[steps]
+        return None
+
+    def _failing_steps(self, outcome: Outcome | Died) -> Schedule | None:
+        """Return the faults that began in a run if it failed like the original, or None."""
+        if isinstance(outcome, Outcome) and outcome.failure == self._original.failure:
+            return in_order(outcome.injected)
         return None

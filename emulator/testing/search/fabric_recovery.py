@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.backends.machines import Machines
 
     # A machine, a protocol and the peer's address.
-    Key = tuple[str, str, str]
+    SessionKey = tuple[str, str, str]
+    # A machine, and the text of one of its routes.
+    Route = tuple[str, str]
 
 POLL_S: Final = 0.2
 # A route that stays away for so long while all sessions are up was withdrawn by the test itself.
@@ -28,55 +30,69 @@ class FabricRecovery:
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
-        self._established: set[Key] = set()
-        self._routes: set[tuple[str, str]] = set()
+        self._established: set[SessionKey] = set()
+        self._routes: set[Route] = set()
 
     async def begin(self) -> None:
-        """Note the established sessions and the learned routes."""
+        """Record the established sessions and the learned routes."""
         sessions, self._routes = await self._read()
-        self._established = {key for key, each in sessions.items() if each["up"]}
+        self._established = {key for key, session in sessions.items() if session["up"]}
 
     async def wait(self, within_s: float) -> None:
-        """Return when they are back; raises TimeoutError, with a session that is not."""
+        """Return when the sessions are back, and the routes are back or have stopped changing.
+
+        Raises TimeoutError if a session is still missing after ``within_s``.
+        """
         loop = asyncio.get_running_loop()
-        routers = {each["name"] for each in self._machines.initial_status["routers"]}
         began_at = changed_at = loop.time()
-        before: set[tuple[str, str]] = set()
+        previous_routes: set[Route] = set()
         while True:
-            passed_s = loop.time() - began_at
+            waited_s = loop.time() - began_at
             sessions, routes = await self._read()
-            # A router's short hold time can still expire until the peer's next message arrives.
-            missing = [
-                key
-                for key in self._established & sessions.keys()
-                if not sessions[key]["up"]
-                or (key[0] in routers and sessions[key]["silent_for_s"] > passed_s)
-            ]
-            if missing and passed_s > within_s:
-                name, protocol, peer = min(missing)
+            missing = self._missing_sessions(sessions, waited_s)
+            if missing and waited_s > within_s:
+                machine, protocol, peer = min(missing)
                 raise TimeoutError(
-                    f"chaos: all faults are healed, but the {protocol} session of {name} with "
+                    f"chaos: all faults are healed, but the {protocol} session of {machine} with "
                     f"{peer} was not restored within {within_s:g} s; see cluster.diagnose()"
                 )
-            if missing or routes != before:
-                changed_at, before = loop.time(), routes
-            is_settled = loop.time() - changed_at >= SETTLE_S or passed_s > within_s
+            if missing or routes != previous_routes:
+                changed_at = loop.time()
+                previous_routes = routes
+            is_settled = loop.time() - changed_at >= SETTLE_S or waited_s > within_s
             if not missing and (routes >= self._routes or is_settled):
                 return
             await asyncio.sleep(POLL_S)
 
-    async def _read(self) -> tuple[dict[Key, Session], set[tuple[str, str]]]:
-        sessions: dict[Key, Session] = {}
-        routes: set[tuple[str, str]] = set()
+    def _missing_sessions(
+        self, sessions: dict[SessionKey, Session], waited_s: float
+    ) -> list[SessionKey]:
+        """Return the formerly established sessions that are down, or may be about to go down."""
+        routers = {router["name"] for router in self._machines.initial_status["routers"]}
+        missing = []
+        for key in self._established & sessions.keys():
+            machine, _, _ = key
+            session = sessions[key]
+            # A router's short hold time can still expire until the peer's next message arrives.
+            if not session["up"] or (machine in routers and session["silent_for_s"] > waited_s):
+                missing.append(key)
+        return missing
+
+    async def _read(self) -> tuple[dict[SessionKey, Session], set[Route]]:
+        """Return the sessions and BIRD's routes of all machines that are running."""
+        sessions: dict[SessionKey, Session] = {}
+        routes: set[Route] = set()
 
         async def read(name: str) -> None:
             async with self._machines.connect(name) as client:
-                for each in await client.sessions():
-                    sessions[name, each["protocol"], each["address"]] = each
+                for session in await client.sessions():
+                    sessions[name, session["protocol"], session["address"]] = session
                 table = await run_on_node(client, ("ip", "route"))
-            routes.update((name, each) for each in _ROUTE.findall(table.stdout))
+            for route in _ROUTE.findall(table.stdout):
+                routes.add((name, route))
 
         # The test may have stopped a machine itself.
-        working = [each for each in machines_of(await self._machines.status()) if not each["fault"]]
-        await asyncio.gather(*(read(each["name"]) for each in working))
+        machines = machines_of(await self._machines.status())
+        running = [machine["name"] for machine in machines if not machine["fault"]]
+        await asyncio.gather(*map(read, running))
         return sessions, routes

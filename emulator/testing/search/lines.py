@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.simulation.simulation import Simulation
 
-# Those that Python has not assigned to debuggers, coverage tools, profilers and optimizers.
+# The IDs of ``sys.monitoring`` that Python has not assigned to debuggers, coverage tools,
+# profilers and optimizers.
 TOOL_IDS: Final = (4, 3)
 _is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
 
@@ -42,7 +43,9 @@ def watch(simulation: Simulation) -> None:
 
 
 def _monitor(monitoring: Any) -> None:
-    tool = next(each for each in TOOL_IDS if monitoring.get_tool(each) is None)
+    """Enable line events for each function of the user's code, when it first runs."""
+    free_ids = [tool_id for tool_id in TOOL_IDS if monitoring.get_tool(tool_id) is None]
+    tool = free_ids[0]
 
     def on_start(code: CodeType, _: int) -> object:
         if _is_users(code.co_filename):
@@ -61,15 +64,20 @@ def _on_line(code: CodeType, line: int) -> None:
 
 
 def _trace_if_needed(context: contextvars.Context) -> None:
+    """Turn tracing on or off for the callback of the event loop that runs in a context."""
     # CURRENT is None in Podwire's work for served code, and unset in the test and on the machines.
-    is_tested = context.get(CURRENT, not context.get(current_host))
-    wanted = _on_call if LISTENERS and is_tested else None
+    is_on_machine = context.get(current_host)
+    is_under_test = context.get(CURRENT, not is_on_machine)
+    wanted = _on_call if LISTENERS and is_under_test else None
     if sys.gettrace() is not wanted:
         sys.settrace(wanted)
 
 
 def _on_call(frame: FrameType, _event: str, _argument: object) -> Any:
-    return _on_event if _is_users(frame.f_code.co_filename) else None
+    """Return the trace function for a new frame, or None to leave it untraced."""
+    if _is_users(frame.f_code.co_filename):
+        return _on_event
+    return None
 
 
 def _on_event(frame: FrameType, event: str, _argument: object) -> Any:

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass
 class ChaosPlan:
-    """The pytest plugin replaces a cluster's plan for each run."""
+    """The state that the ``chaos()`` blocks of one run share; the plugin replaces it for each."""
+
+    # What decides the faults.
 
     seed: int | None = None
     # The faults to inject instead of random ones.
@@ -35,11 +37,16 @@ class ChaosPlan:
     # A search may fork here, and change the fields above.
     before_first_block: Callable[[], None] | None = None
 
+    # What the run records.
+
     teardown: SkippedTeardown = dataclasses.field(default_factory=SkippedTeardown)
+    # The faults that have begun, in all blocks.
     injected: list[Step] = dataclasses.field(default_factory=list[Any])
+    # The length of each block so far; the number of entries is that of the blocks that have begun.
     measured_s: list[float] = dataclasses.field(default_factory=list[float])
     # Pairs of a target and the node that runs it.
     hosts: set[tuple[str, str]] = dataclasses.field(default_factory=set[tuple[str, str]])
+    # Whether a block is running.
     is_active: bool = False
     # During a block, a node that keeps running, for the pods of new sessions.
     spared_node: str = ""
@@ -47,15 +54,26 @@ class ChaosPlan:
     client_pods: list[tuple[str, str]] = dataclasses.field(default_factory=list[tuple[str, str]])
 
     @property
+    def is_search(self) -> bool:
+        """Whether the run belongs to a search."""
+        return self.lengths_s is not None
+
+    @property
     def is_drawn(self) -> bool:
         """Whether the faults are random or those of a search, rather than a user's."""
-        return self.replay is None or self.lengths_s is not None
+        return self.replay is None or self.is_search
 
     def skips_deletion(self) -> bool:
         """Return whether to leave an object of ``serve`` or ``session`` in the cluster."""
-        return bool(self.measured_s) and not self.is_active and self.teardown.skips()
+        is_after_block = bool(self.measured_s) and not self.is_active
+        return is_after_block and self.teardown.skips()
+
+    def replayed_in(self, block: int) -> list[Step]:
+        """Return the faults of ``replay`` that belong to a block."""
+        return [step for step in self.replay or () if step.block == block]
 
     def length_s(self, block: int) -> float | None:
         """Return the length of a block without faults, if it is known."""
-        lengths_s = self.lengths_s or ()
-        return lengths_s[block] if block < len(lengths_s) else None
+        if self.lengths_s is None or block >= len(self.lengths_s):
+            return None
+        return self.lengths_s[block]

@@ -1,4 +1,4 @@
-"""What a ``chaos()`` block receives."""
+"""The record of the injected faults, which a ``chaos()`` block receives."""
 
 from __future__ import annotations
 
@@ -20,4 +20,6 @@ class Chaos:
     schedule: list[dict[str, Any]] = dataclasses.field(default_factory=list[dict[str, Any]])
 
     def __str__(self) -> str:
-        return "".join(f"{entry_line(entry)}\n" for entry in self.schedule) or "[]\n"
+        if not self.schedule:
+            return "[]\n"
+        return "".join(f"{entry_line(entry)}\n" for entry in self.schedule)

@@ -1,4 +1,13 @@
-"""The file of ``--podwire-replay``: a test, its seeds and its faults.
+"""Reads and writes the file of ``--podwire-replay``: a test, its seeds and its faults.
+
+The file is YAML::
+
+    version: 3
+    test: "test_shop.py::test_payment"
+    seed: 1866238003
+    faults:
+    - {at: 100ms, for: 2s, cut: [bank]}
+    - {block: 2, at: 0s, for: 1s, crash: shop}
 
 Version 1 was a schedule with all other values in comments.  Version 2 had neither ``setup_seed``
 nor ``jitter_us``, whose absence has the meaning of that version.  Both are still read.
@@ -21,15 +30,21 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 VERSION: Final = 3
+# The fields other than ``version`` and ``faults``, with their types.
 _FIELDS: Final = {
     "test": str,
-    **dict.fromkeys(("seed", "cluster_seed", "time_limit", "setup_seed", "jitter_us"), int),
+    "seed": int,
+    "cluster_seed": int,
+    "time_limit": int,
+    "setup_seed": int,
+    "jitter_us": int,
 }
 MAX_JITTER_US: Final = 1_000_000
 _REQUIRED: Final = ("version", "seed", "faults")
-# The comments of version 1, with the white space that editors add and remove.
-_FIELD: Final = re.compile(rf"^[^\S\n]*#[^\S\n]*({'|'.join(_FIELDS)}):(.*)$", re.MULTILINE)
-_BLOCK: Final = re.compile(r"^[^\S\n]*#\s*chaos\(\)\s+block\s+(\d+)[^\S\n]*$", re.MULTILINE)
+# The comments "# seed: 7" and "# chaos() block 2" of version 1, with the white space that editors
+# add and remove.
+_FIELD_COMMENT: Final = re.compile(rf"^[^\S\n]*#[^\S\n]*({'|'.join(_FIELDS)}):(.*)$", re.MULTILINE)
+_BLOCK_COMMENT: Final = re.compile(r"^[^\S\n]*#\s*chaos\(\)\s+block\s+(\d+)[^\S\n]*$", re.MULTILINE)
 
 
 class Replay(NamedTuple):
@@ -45,13 +60,18 @@ class Replay(NamedTuple):
 
     def text(self) -> str:
         """Return the contents of the file."""
-        fields = {"version": VERSION, **{name: getattr(self, name) for name in _FIELDS}}
-        given = [(key, each) for key, each in fields.items() if each is not None]
-        lines = [f"{key}: {json.dumps(each, ensure_ascii=False)}" for key, each in given]
+        lines = [f"version: {VERSION}"]
+        for name in _FIELDS:
+            value = getattr(self, name)
+            if value is not None:
+                lines.append(f"{name}: {json.dumps(value, ensure_ascii=False)}")
         lines.append("faults:" if self.steps else "faults: []")
         for step in in_order(self.steps):
-            block = {"block": step.block + 1} if step.block else {}
-            lines.append(entry_line({**block, **step.entry()}))
+            entry = step.entry()
+            # The file counts blocks from 1, and omits the number of the first.
+            if step.block:
+                entry = {"block": step.block + 1, **entry}
+            lines.append(entry_line(entry))
         return "\n".join(lines) + "\n"
 
     def is_for(self, node_id: str) -> bool:
@@ -62,73 +82,108 @@ class Replay(NamedTuple):
 
 
 def schedule_text(steps: Sequence[Step]) -> str:
-    """Return faults in the format of ``Cluster.schedule``."""
-    lines: list[str] = []
-    block = 0 if all(step.block == 0 for step in steps) else -1
+    """Return faults in the format of ``Cluster.schedule``, with comments that name later blocks."""
+    if not steps:
+        return "[]\n"
+    has_later_blocks = any(step.block != 0 for step in steps)
+    lines = []
+    previous_block = None
     for step in in_order(steps):
-        if step.block != block:
+        if has_later_blocks and step.block != previous_block:
             lines.append(f"# chaos() block {step.block + 1}")
-            block = step.block
+            previous_block = step.block
         lines.append(entry_line(step.entry()))
-    return "\n".join(lines or ["[]"]) + "\n"
+    return "\n".join(lines) + "\n"
 
 
 def read_replay(path: str) -> Replay:
-    """Read a file; raises UsageError."""
+    """Read a replay file of any version, or a plain schedule; raises UsageError."""
     text = read_text_file(path)
-    match [each for each in load_yaml(text) if each is not None]:
+    match _documents(text):
         case [dict() as fields]:
             _check_keys(fields)
         case _:
             fields = _from_version_1(text)
-    for name, kind in _FIELDS.items():
-        if name in fields and type(fields[name]) is not kind:
-            wanted = "a quoted name" if kind is str else "an integer"
-            raise UsageError(f"{name}: expected {wanted}, got {fields[name]!r}")
-    if not 0 <= fields.get("jitter_us", 0) <= MAX_JITTER_US:
-        raise UsageError(f"jitter_us: expected 0 to {MAX_JITTER_US}, got {fields['jitter_us']}")
-    faults = faults_with_blocks(fields["faults"])
+    _check_values(fields)
+
+    entries_by_block: dict[int, list[dict[str, Any]]] = {}
+    for block_number, entry in faults_with_blocks(fields["faults"]):
+        entries_by_block.setdefault(block_number, []).append(entry)
     steps: list[Step] = []
-    for block in sorted({block for block, _ in faults}):
-        steps += _steps([each for number, each in faults if number == block], block - 1)
+    for block_number in sorted(entries_by_block):
+        steps += _steps(entries_by_block[block_number], block=block_number - 1)
     return Replay(tuple(steps), **{name: fields.get(name) for name in _FIELDS})
 
 
+def _documents(text: str) -> list[Any]:
+    """Return the YAML documents of a text that are not empty."""
+    return [document for document in load_yaml(text) if document is not None]
+
+
 def _check_keys(fields: dict[str, Any]) -> None:
+    """Raise UsageError for an unknown version, and for an unknown or missing field."""
     if fields.get("version", VERSION) not in (2, VERSION):
         raise UsageError(
             f"version: expected {VERSION}, got {fields['version']!r}; upgrade Podwire if a newer "
             "release wrote the file"
         )
     known = ("version", *_FIELDS, "faults")
-    if unknown := [name for name in fields if name not in known]:
-        raise UsageError(f"unknown field {unknown[0]!r} (available: {', '.join(known)})")
-    if missing := [name for name in _REQUIRED if name not in fields]:
-        raise UsageError(f"the field {missing[0]!r} is missing")
+    for name in fields:
+        if name not in known:
+            raise UsageError(f"unknown field {name!r} (available: {', '.join(known)})")
+    for name in _REQUIRED:
+        if name not in fields:
+            raise UsageError(f"the field {name!r} is missing")
+
+
+def _check_values(fields: dict[str, Any]) -> None:
+    """Raise UsageError for a field of the wrong type, or out of its range."""
+    for name, expected_type in _FIELDS.items():
+        if name in fields and type(fields[name]) is not expected_type:
+            expected = "a quoted name" if expected_type is str else "an integer"
+            raise UsageError(f"{name}: expected {expected}, got {fields[name]!r}")
+    if not 0 <= fields.get("jitter_us", 0) <= MAX_JITTER_US:
+        raise UsageError(f"jitter_us: expected 0 to {MAX_JITTER_US}, got {fields['jitter_us']}")
 
 
 def _from_version_1(text: str) -> dict[str, Any]:
     """Return the fields of a plain schedule and of its comments."""
     fields: dict[str, Any] = {}
-    for name, value in _FIELD.findall(text):
+    for name, value in _FIELD_COMMENT.findall(text):
         try:
             fields[name] = json.loads(value)
         except ValueError:
             raise UsageError(f"{name}: expected a number or a quoted name, got {value!r}") from None
-    if not any(each is not None for each in load_yaml(text)) and not fields:
+    if not _documents(text) and not fields:
         raise UsageError("the file is empty")
-    first, *rest = _BLOCK.split(text)
+
+    # Splitting gives the text before the first comment, and then each number and its text.
+    pieces = ["1", *_BLOCK_COMMENT.split(text)]
     faults = []
-    for number, part in (("1", first), *zip(rest[::2], rest[1::2], strict=True)):
-        if read_timetable(f"{part}\n"):
-            entries = next(each for each in load_yaml(part) if each is not None)
-            faults += [{**each, "block": max(1, int(number))} for each in entries]
+    for number, block_text in zip(pieces[::2], pieces[1::2], strict=True):
+        # This also validates the entries.
+        if not read_timetable(f"{block_text}\n"):
+            continue
+        for entry in _documents(block_text)[0]:
+            faults.append({**entry, "block": max(1, int(number))})
     return {**fields, "faults": faults}
 
 
-def _steps(faults: list[dict[str, Any]], block: int) -> Iterator[Step]:
-    for raw, entry in zip(faults, read_timetable(faults), strict=True):
-        options = [each for each in raw.items() if each[0] not in ("at", "for", *KINDS)]
-        for_us = 0 if entry.lasts_s is None else max(1, round(entry.lasts_s * SECOND))
-        at_us = round(entry.at_s * SECOND)
-        yield Step(at_us, for_us, entry.kind.name, entry.places, (*options,), block)
+def _steps(entries: list[dict[str, Any]], block: int) -> Iterator[Step]:
+    """Convert the entries of one block's schedule to steps; raises UsageError."""
+    for fields, entry in zip(entries, read_timetable(entries), strict=True):
+        options = [
+            (key, value) for key, value in fields.items() if key not in ("at", "for", *KINDS)
+        ]
+        for_us = 0
+        if entry.lasts_s is not None:
+            # A duration must not be rounded to 0, which would mean that the fault has no end.
+            for_us = max(1, round(entry.lasts_s * SECOND))
+        yield Step(
+            at_us=round(entry.at_s * SECOND),
+            for_us=for_us,
+            fault=entry.kind.name,
+            places=entry.places,
+            options=tuple(options),
+            block=block,
+        )

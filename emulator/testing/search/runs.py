@@ -24,36 +24,49 @@ MAX_SHOWN_TASKS: Final = 10
 
 
 class Run(NamedTuple):
-    """See ``ChaosPlan`` for the fields; ``records`` asks for the sites that the run reaches."""
+    """The input of one run, which a worker copies into the cluster's ``ChaosPlan``."""
 
     choice: Choice
+    # The limit in virtual time.
     limit_s: int | None
+    # The length of each ``chaos()`` block in the run without faults.
     lengths_s: tuple[float, ...] = ()
+    # If set, the seed for the part of the test before the first block, which runs then share.
     setup_seed: int | None = None
+    # Whether the outcome has the sites that the run reaches.
     records: bool = False
+    # Whether the run may leave its pods in the cluster; see ``SkippedTeardown``.
     skips_teardown: bool = False
 
     def having(self, **fields: Any) -> Run:
-        """Return the run with other fields of its choice."""
+        """Return the run with other values for fields of its choice."""
         return self._replace(choice=self.choice._replace(**fields))
 
     def apply_to(self, plan: ChaosPlan) -> None:
-        """Let the plan decide the faults of this run."""
-        plan.seed, plan.jitter_us, plan.replay, plan.guidance = self.choice
-        plan.lengths_s, plan.setup_seed = self.lengths_s, self.setup_seed
+        """Set the fields of a plan that decide the faults of this run."""
+        plan.seed = self.choice.seed
+        plan.jitter_us = self.choice.jitter_us
+        plan.replay = self.choice.steps
+        plan.guidance = self.choice.guidance
+        plan.lengths_s = self.lengths_s
+        plan.setup_seed = self.setup_seed
         plan.reached = {} if self.records else None
         plan.teardown.is_allowed = self.skips_teardown
 
 
 class Outcome(NamedTuple):
-    """``failure`` identifies the kind and place of the error, and is empty if there was none."""
+    """The result of one run, which its process sends to the search."""
 
+    # The type and the place of the error, by which failures are compared; "" if there was none.
     failure: str
     is_skipped: bool
     traceback: str
+    # The faults that began.
     injected: tuple[Step, ...]
+    # The length of each ``chaos()`` block, and that of the whole test.
     lengths_s: tuple[float, ...]
     virtual_s: float
+    # Pairs of a target and the node that ran it.
     hosts: tuple[tuple[str, str], ...]
     # The place and the description of each error in served code.
     served_errors: tuple[tuple[str, str], ...]
@@ -83,6 +96,52 @@ def _waits_at(task: asyncio.Task[Any]) -> str:
     return place
 
 
+class _TimeLimit:
+    """Cancels the current task after a time, and records where all tasks were waiting."""
+
+    def __init__(self, limit_s: int) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._loop = asyncio.get_running_loop()
+        self._limit_s = limit_s
+        self._began_at = self._loop.time()
+        self._timer = self._loop.call_later(limit_s, self._expire)
+        # The message for the user, once the limit has been reached.
+        self.report = ""
+
+    def replace(self, limit_s: int) -> None:
+        """Set another limit, which counts from the same start."""
+        self._timer.cancel()
+        self._limit_s = limit_s
+        self._timer = self._loop.call_at(self._began_at + limit_s, self._expire)
+
+    def close(self) -> None:
+        """Stop the timer, and withdraw the cancellations that it has requested."""
+        self._timer.cancel()
+        if self.report:
+            while self._task.uncancel():
+                pass
+
+    def _expire(self) -> None:
+        if not self.report:
+            self.report = self._describe_waiting_tasks()
+        self._task.cancel()
+        self._timer = self._loop.call_later(CANCEL_AGAIN_S, self._expire)
+
+    def _describe_waiting_tasks(self) -> str:
+        lines = [
+            f"the test did not end within {self._limit_s} s of virtual time: add the missing "
+            "timeout, or raise the marker's time_limit",
+            f"the test waits at {_waits_at(self._task) or 'an unknown place'}",
+        ]
+        other_places = {_waits_at(task) for task in asyncio.all_tasks() - {self._task}}
+        other_places.discard("")
+        for place in sorted(other_places)[:MAX_SHOWN_TASKS]:
+            lines.append(f"a task waits at {place}")
+        return "\n".join(lines)
+
+
 @contextlib.asynccontextmanager
 async def ending_within(limit_s: int | None) -> AsyncGenerator[Callable[[int], None]]:
     """Raise NeverEndsError from the place where the block waits after ``limit_s``.
@@ -93,40 +152,16 @@ async def ending_within(limit_s: int | None) -> AsyncGenerator[Callable[[int], N
     if limit_s is None:
         yield lambda _: None
         return
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task is not None
-    lines: list[str] = []
-    timer: asyncio.TimerHandle
-
-    def expire() -> None:
-        nonlocal timer
-        if not lines:
-            others = sorted({_waits_at(each) for each in asyncio.all_tasks() - {task}} - {""})
-            lines.append(
-                f"the test did not end within {limit_s} s of virtual time: add the missing "
-                "timeout, or raise the marker's time_limit"
-            )
-            lines.append(f"the test waits at {_waits_at(task) or 'an unknown place'}")
-            lines.extend(f"a task waits at {place}" for place in others[:MAX_SHOWN_TASKS])
-        task.cancel()
-        timer = loop.call_later(CANCEL_AGAIN_S, expire)
-
-    def replace(new_s: int) -> None:
-        nonlocal limit_s, timer
-        timer.cancel()
-        limit_s, timer = new_s, loop.call_at(began_at + new_s, expire)
-
-    began_at, timer = loop.time(), loop.call_later(limit_s, expire)
+    limit = _TimeLimit(limit_s)
     try:
-        yield replace
+        yield limit.replace
     except (Exception, asyncio.CancelledError) as error:
-        if not lines:
+        if not limit.report:
             raise
-        raise NeverEndsError("\n".join(lines)).with_traceback(error.__traceback__) from None
+        raise NeverEndsError(limit.report).with_traceback(error.__traceback__) from None
     else:
-        if lines:
-            raise NeverEndsError("\n".join(lines))
+        # The block may have caught the cancellation.
+        if limit.report:
+            raise NeverEndsError(limit.report)
     finally:
-        timer.cancel()
-        while lines and task.uncancel():
-            pass
+        limit.close()

@@ -17,8 +17,11 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.files.descriptors import open_paths
 
 if TYPE_CHECKING:
+    from types import FrameType
+
     from podwire.emulator.testing.simulation.simulation import Simulation
 
+# The audit events (PEP 578) that can change something outside the process.
 _EFFECTS: Final = frozenset(
     (
         *("open", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.truncate", "os.symlink"),
@@ -46,15 +49,12 @@ class SetupEffects:
     def _on_event(self, event: str, arguments: tuple[Any, ...]) -> None:
         if not self._is_observing or event not in _EFFECTS:
             return
-        if event == "open" and not arguments[2] & _WRITING:
-            return
-        for frame, _ in traceback.walk_stack(sys._getframe(1)):
-            module = str(frame.f_globals.get("__name__"))
-            if module.startswith(("podwire.", "importlib", "_pytest.assertion")):
+        if event == "open":
+            _path, _mode, flags = arguments
+            if not flags & _WRITING:
                 return
-            if module.partition(".")[0] not in sys.stdlib_module_names:
-                break
-        self._has_effects = True
+        if not _is_infrastructure(sys._getframe(1)):
+            self._has_effects = True
 
     def end(self) -> bool:
         """Return whether the run so far can be shared."""
@@ -65,7 +65,22 @@ class SetupEffects:
         return not (has_drawn or has_opened or uses_threads or self._has_effects)
 
 
+def _is_infrastructure(caller: FrameType) -> bool:
+    """Return whether a call comes from Podwire or from an import, rather than from the test.
+
+    The innermost frame that is not in the rest of the standard library decides.
+    """
+    for frame, _ in traceback.walk_stack(caller):
+        module = str(frame.f_globals.get("__name__"))
+        if module.startswith(("podwire.", "importlib", "_pytest.assertion")):
+            return True
+        package = module.partition(".")[0]
+        if package not in sys.stdlib_module_names:
+            return False
+    return False
+
+
 def _descriptors() -> set[str]:
     """Return what this process has open, except the files that each fork opens again."""
-    own = os.path.realpath(tempfile.gettempdir())
-    return {each for each in open_paths().values() if not each.startswith(f"{own}/")}
+    worker_directory = os.path.realpath(tempfile.gettempdir())
+    return {path for path in open_paths().values() if not path.startswith(f"{worker_directory}/")}

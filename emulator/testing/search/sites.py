@@ -1,4 +1,8 @@
-"""Records the sites that a ``chaos()`` block reaches, and adds the faults of a guided run."""
+"""Records the sites that a ``chaos()`` block reaches, and adds the faults of a guided run.
+
+A site is a line of the code under test, which ``lines`` reports, or a label of
+``podwire.sometimes``.  ``core/guide`` explains how the search uses them.
+"""
 
 from __future__ import annotations
 
@@ -33,41 +37,87 @@ def watching(
     last_us: float,
     add: Callable[[Step], None],
 ) -> Generator[None]:
-    """Watch the block that has just begun; ``add`` receives faults until ``last_us``."""
-    if (reached := plan.reached) is None:
+    """Watch the block that has just begun, if the plan asks for it.
+
+    The sites are recorded in ``plan.reached``.  In a guided run, ``add`` receives faults until
+    ``last_us``.
+    """
+    if plan.reached is None:
         yield
         return
-    loop, block = asyncio.get_running_loop(), len(plan.measured_s) - 1
-    began_at, reactor, begins = loop.time(), None, (0, 0)
+    block = len(plan.measured_s) - 1
+    watcher = _Watcher(plan.reached, block, add)
     if plan.guidance is not None and kinds:
-        uniform = seeded_rng(plan.guidance.seed, "reactor", str(block)).random
-        planned = [step for step in plan.replay or () if step.block == block]
-        length_s, begins = plan.length_s(block) or 0, plan.guidance.begins
-        reactor = Reactor(uniform, plan.guidance, targets, kinds, length_s, planned)
-    # A loop that runs a line many times without waiting is one hit.
-    last_hit: dict[CodeLocation, float] = {}
-    # The class of the fault that began at a moment, which counts for all sites of that moment.
-    classes: dict[float, str] = {}
-
-    def note(site: CodeLocation) -> None:
-        if last_hit.get(site) == (now := loop.time()) or is_dead():
-            return
-        if site not in reached and len(reached) >= MAX_SITES:
-            return
-        last_hit[site], now_us = now, int((now - began_at) * SECOND)
-        pod, affected = current_pod() or "", [site] if now in classes else []
-        hits = reached.get(site) or Hits((block, now_us), 0)
-        reached[site] = Hits(hits.first, hits.times + 1, hits.faults, hits.is_served or pod != "")
-        is_open = begins <= (block, now_us) and now_us <= last_us
-        if reactor and is_open and (step := reactor.reached(site, pod, now_us)):
-            add(step._replace(block=block))
-            classes[now] = class_of(step, pod)
-            affected = [each for each, at in last_hit.items() if at == now]
-        for each in affected:
-            reached[each] = reached[each]._replace(faults=(*reached[each].faults, classes[now]))
-
-    LISTENERS.append(note)
+        reactor = Reactor(
+            uniform=seeded_rng(plan.guidance.seed, "reactor", str(block)).random,
+            guidance=plan.guidance,
+            targets=targets,
+            kinds=kinds,
+            length_s=plan.length_s(block) or 0,
+            planned=plan.replayed_in(block),
+        )
+        watcher.react_with(reactor, begins=plan.guidance.begins, last_us=last_us)
+    LISTENERS.append(watcher.on_site)
     try:
         yield
     finally:
-        LISTENERS.remove(note)
+        LISTENERS.remove(watcher.on_site)
+
+
+class _Watcher:
+    """Receives each site that the code under test reaches during one block."""
+
+    def __init__(
+        self, reached: dict[CodeLocation, Hits], block: int, add: Callable[[Step], None]
+    ) -> None:
+        self._reached = reached
+        self._block = block
+        self._add = add
+        self._loop = asyncio.get_running_loop()
+        self._began_at = self._loop.time()
+        # In a guided run: the reactor, and from which moment until which time it adds faults.
+        self._reactor: Reactor | None = None
+        self._begins = (0, 0)
+        self._last_us = 0.0
+        # The loop's time at the latest hit of each site.
+        self._last_hit: dict[CodeLocation, float] = {}
+        # By the loop's time: the class of the fault that was added then.
+        self._fault_classes: dict[float, str] = {}
+
+    def react_with(self, reactor: Reactor, *, begins: tuple[int, int], last_us: float) -> None:
+        """Add a reactor's faults, from the block and time ``begins`` until ``last_us``."""
+        self._reactor, self._begins, self._last_us = reactor, begins, last_us
+
+    def on_site(self, site: CodeLocation) -> None:
+        """Count a hit, and add the fault that the reactor chooses for it."""
+        now = self._loop.time()
+        # A loop that runs a line many times without waiting is one hit.
+        if self._last_hit.get(site) == now or is_dead():
+            return
+        if site not in self._reached and len(self._reached) >= MAX_SITES:
+            return
+        self._last_hit[site] = now
+        now_us = int((now - self._began_at) * SECOND)
+        pod = current_pod() or ""
+        hits = self._reached.get(site) or Hits(first=(self._block, now_us), times=0)
+        is_served = hits.is_served or pod != ""
+        self._reached[site] = Hits(hits.first, hits.times + 1, hits.faults, is_served)
+
+        # A fault counts for all sites of its moment: those that have run, and those that follow.
+        if step := self._reaction(site, pod, now_us):
+            self._add(step._replace(block=self._block))
+            self._fault_classes[now] = class_of(step, pod)
+            for other, hit_at in self._last_hit.items():
+                if hit_at == now:
+                    self._count_fault(other, self._fault_classes[now])
+        elif now in self._fault_classes:
+            self._count_fault(site, self._fault_classes[now])
+
+    def _reaction(self, site: CodeLocation, pod: str, now_us: int) -> Step | None:
+        if self._reactor is None or (self._block, now_us) < self._begins or now_us > self._last_us:
+            return None
+        return self._reactor.reached(site, pod, now_us)
+
+    def _count_fault(self, site: CodeLocation, fault_class: str) -> None:
+        hits = self._reached[site]
+        self._reached[site] = hits._replace(faults=(*hits.faults, fault_class))

@@ -13,14 +13,26 @@ from podwire.emulator.base.files.descriptors import open_paths
 
 
 class _Saved(NamedTuple):
+    """A directory entry; ``content`` is a file's data, a link's target, or empty."""
+
     mode: int
     content: bytes
+
+
+class _OpenFile(NamedTuple):
+    """What is needed to open a descriptor again."""
+
+    path: str
+    flags: int
+    offset: int
 
 
 def _read(path: str, mode: int) -> _Saved:
     if stat.S_ISLNK(mode):
         return _Saved(mode, os.fsencode(os.readlink(path)))
-    return _Saved(mode, Path(path).read_bytes() if stat.S_ISREG(mode) else b"")
+    if stat.S_ISREG(mode):
+        return _Saved(mode, Path(path).read_bytes())
+    return _Saved(mode, b"")
 
 
 class DirectorySnapshot:
@@ -33,11 +45,14 @@ class DirectorySnapshot:
             for name in (*folders, *files):
                 path = os.path.join(folder, name)
                 self._saved[path] = _read(path, os.lstat(path).st_mode)
-        # The path, flags and offset of each descriptor that ``release`` closed.
-        self._open: dict[int, tuple[str, int, int]] = {}
+        # The descriptors that ``release`` closed, by their numbers.
+        self._open: dict[int, _OpenFile] = {}
 
     def release(self) -> None:
-        """Give up this process's open files in the directory: forks share offsets and locks."""
+        """Close this process's files in the directory, because forks share offsets and locks.
+
+        Each descriptor points to /dev/null meanwhile, so that its number stays reserved.
+        """
         import fcntl
 
         with open(os.devnull) as null:
@@ -45,7 +60,8 @@ class DirectorySnapshot:
                 with contextlib.suppress(OSError):
                     if path in self._saved:
                         flags = fcntl.fcntl(number, fcntl.F_GETFL)
-                        self._open[number] = (path, flags, os.lseek(number, 0, os.SEEK_CUR))
+                        offset = os.lseek(number, 0, os.SEEK_CUR)
+                        self._open[number] = _OpenFile(path, flags, offset)
                         os.dup2(null.fileno(), number, inheritable=False)
 
     def restore(self) -> None:
@@ -69,10 +85,15 @@ class DirectorySnapshot:
             os.close(reopened)
 
     def _prune(self, folder: str, intact: set[str]) -> None:
+        """Delete the entries that cannot be restored in place, and collect the unchanged ones."""
         for entry in list(os.scandir(folder)):
-            mode, saved = entry.stat(follow_symlinks=False).st_mode, self._saved.get(entry.path)
+            mode = entry.stat(follow_symlinks=False).st_mode
+            saved = self._saved.get(entry.path)
             if saved is None or saved.mode != mode:
-                (shutil.rmtree if stat.S_ISDIR(mode) else os.unlink)(entry.path)
+                if stat.S_ISDIR(mode):
+                    shutil.rmtree(entry.path)
+                else:
+                    os.unlink(entry.path)
             elif saved == _read(entry.path, mode):
                 intact.add(entry.path)
                 if stat.S_ISDIR(mode):

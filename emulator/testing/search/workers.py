@@ -1,7 +1,18 @@
 """Runs jobs in processes that are forked from a prepared state.
 
-Each worker prepares once, and then forks a child for each job.  A child may take over this role,
-so that later jobs skip what it has done.  Workers share no files, so they can run in parallel.
+Starting a cluster takes much longer than forking it.  So each *worker* prepares once, and then
+forks a child for each job, which it kills when the job has sent its result::
+
+    pytest --- worker (prepares) --- job 0
+        |                        `-- job 2
+        `----- worker (prepares) --- job 1
+
+The function ``work`` does both parts.  It prepares, and then calls the function that it was given,
+which returns only in the children, each time with a job.  If a child calls that function again, it
+takes over as the worker, so that later jobs also skip what the child has done until then.  A search
+uses this to share the part of a test before its first ``chaos()`` block.
+
+Each worker has a separate temporary directory, so workers can run in parallel.
 """
 
 from __future__ import annotations
@@ -20,9 +31,10 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, NoReturn, Typ
 from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable
+    from collections.abc import Callable, Generator, Iterable, Iterator
     from pathlib import Path
 
+# The types of a job and of its result.
 J = TypeVar("J")
 R = TypeVar("R")
 
@@ -37,12 +49,17 @@ class Died(NamedTuple):
 
 
 class Workers(Generic[J, R]):
-    """``work`` prepares, calls its argument to fork and get a job, and returns the job's result."""
+    """A pool of up to ``count`` workers, which are started when they are needed."""
 
     def __init__(self, count: int, folder: Path, work: Callable[[Callable[[], J]], R]) -> None:
+        """``work`` prepares, calls its argument to get a job in a fork, and returns its result.
+
+        The temporary directories of the workers are created in ``folder``.
+        """
         self._count = count
         self._folder = folder
         self._work = work
+        # Each worker is known by the pipe to it.
         self._pids: dict[Connection, int] = {}
         # The number of each worker's job; None if its result is no longer wanted.
         self._busy: dict[Connection, int | None] = {}
@@ -57,42 +74,62 @@ class Workers(Generic[J, R]):
     ) -> Generator[tuple[J, R | Died]]:
         """Yield each job with its result, in order; later jobs may already have begun.
 
-        The job with the number ``n`` is requested when ``needs(n)`` results have been yielded.
-        ``replacement`` can reject a result, by returning the job to run instead.
+        The job with the number ``n`` is taken from ``jobs`` only when ``needs(n)`` results have
+        been yielded.  ``replacement`` can reject a result, by returning the job to run instead.
         """
-        self._busy = dict.fromkeys(self._busy)
-        waiting, wanted = iter(jobs), 0
+        # Jobs that are still running belong to an earlier call, whose caller has stopped reading.
+        self._busy = dict.fromkeys(self._busy, None)
+        remaining = iter(jobs)
+        has_more_jobs = True
         begun: list[J] = []
-        done: dict[int, R | Died] = {}
-        is_exhausted = False
+        # The results that wait for their turn, by the numbers of their jobs.
+        finished: dict[int, R | Died] = {}
+        yielded = 0
         while True:
-            while wanted in done:
-                yield begun[wanted], done.pop(wanted)
-                wanted += 1
-            while len(self._busy) < self._count and len(done) < LOOKAHEAD * self._count:
-                if wanted < needs(len(begun)):
+            while yielded in finished:
+                yield begun[yielded], finished.pop(yielded)
+                yielded += 1
+
+            while self._has_capacity(len(finished)) and yielded >= needs(len(begun)):
+                job = next(remaining, None)
+                if job is None:
+                    has_more_jobs = False
                     break
-                if (job := next(waiting, None)) is None:
-                    is_exhausted = True
-                    break
-                idle = next((each for each in self._pids if each not in self._busy), None)
-                self._send(idle or self._start(), len(begun), job)
+                self._send(self._idle_worker(), len(begun), job)
                 begun.append(job)
-            if is_exhausted and wanted == len(begun):
+            if not has_more_jobs and yielded == len(begun):
                 return
-            ready: list[Any] = wait([*self._busy])
-            for worker in ready:
-                try:
-                    result = worker.recv()
-                except (EOFError, OSError):
-                    raise PodwireError("a worker process of the search was killed") from None
-                if (number := self._busy.pop(worker)) is None:
-                    continue
-                if (job := replacement(begun[number], result)) is None:
-                    done[number] = result
+
+            for worker, number, result in self._receive():
+                job = replacement(begun[number], result)
+                if job is None:
+                    finished[number] = result
                 else:
                     begun[number] = job
                     self._send(worker, number, job)
+
+    def _has_capacity(self, waiting_results: int) -> bool:
+        """Return whether a worker is free, and its result would not wait behind too many."""
+        return len(self._busy) < self._count and waiting_results < LOOKAHEAD * self._count
+
+    def _idle_worker(self) -> Connection:
+        """Return a worker without a job, and start one if there is none."""
+        for worker in self._pids:
+            if worker not in self._busy:
+                return worker
+        return self._start()
+
+    def _receive(self) -> Iterator[tuple[Connection, int, R | Died]]:
+        """Wait until jobs end, and yield the worker, number and result of each wanted one."""
+        ready: list[Any] = wait([*self._busy])
+        for worker in ready:
+            try:
+                result = worker.recv()
+            except (EOFError, OSError):
+                raise PodwireError("a worker process of the search was killed") from None
+            number = self._busy.pop(worker)
+            if number is not None:
+                yield worker, number, result
 
     def _send(self, worker: Connection, number: int, job: J) -> None:
         with contextlib.suppress(OSError):  # reading reports it
@@ -100,12 +137,16 @@ class Workers(Generic[J, R]):
         self._busy[worker] = number
 
     def _start(self) -> Connection:
+        """Fork a worker, and return the pipe to it."""
         ours, theirs = Pipe()
-        if not (pid := _fork()):
-            for each in (ours, *self._pids):
-                each.close()
+        pid = _fork()
+        if pid == 0:
+            # A worker notices the parent's death by EOF, so only the parent may keep these ends.
+            for connection in (ours, *self._pids):
+                connection.close()
             _Worker[J, R](theirs).run(self._folder, self._work)
         self._pids[ours] = pid
+        # The worker does the same; either may come first.
         with contextlib.suppress(OSError):
             os.setpgid(pid, pid)
         theirs.close()
@@ -144,13 +185,15 @@ class _Worker(Generic[J, R]):
     """The state of a worker, and of the processes that are forked from it."""
 
     def __init__(self, parent: Connection) -> None:
-        self._parent, self._group = parent, os.getpid()
+        self._parent = parent
+        self._group = os.getpid()
         self._job: J
         self._limit_s = 0.0
         # In the process of a job, the pipe for its result.
         self._result: Connection | None = None
 
     def run(self, folder: Path, work: Callable[[Callable[[], J]], R]) -> NoReturn:
+        """Run ``work``; normally only the process of a job gets to its end and sends a result."""
         try:
             os.setpgid(0, 0)  # Ctrl-C reaches only the parent, which kills the group
             _silence()
@@ -161,6 +204,7 @@ class _Worker(Generic[J, R]):
             except Exception:
                 reason = "" if self._result else "the cluster did not start:\n"
                 result = Died(reason + traceback.format_exc())
+            # If the preparation has failed, this is still the worker, and every job gets that.
             while self._result is None and self._parent.recv():
                 self._parent.send(result)
             assert self._result is not None
@@ -176,11 +220,13 @@ class _Worker(Generic[J, R]):
             if self._result is None:
                 self._job, self._limit_s = self._parent.recv()
             else:
+                # This is a job's process.  None tells the old worker to leave the parent to it.
                 self._result.send(None)
             gc.freeze()  # a collection would copy every page
             while True:
                 reader, self._result = Pipe(duplex=False)
-                if not (pid := _fork()):
+                pid = _fork()
+                if pid == 0:
                     return self._job
                 self._result.close()
                 self._parent.send(self._result_of(pid, reader))
@@ -189,6 +235,7 @@ class _Worker(Generic[J, R]):
             self._end_group()
 
     def _result_of(self, pid: int, reader: Connection) -> R | Died:
+        """Wait for the result of a job's process, and then kill that process."""
         result: R | Died | None = None
         with reader, contextlib.suppress(EOFError):
             # The parent sends nothing during a job, so it is readable only when it is gone.
@@ -198,13 +245,17 @@ class _Worker(Generic[J, R]):
                     "or a blocking call that never awaits"
                 )
             elif (result := reader.recv()) is None:
+                # The child has taken over as the worker.
                 os.waitpid(pid, 0)
                 self._end_group()
         os.kill(pid, signal.SIGKILL)
-        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        return Died(f"its process ended with status {code}") if result is None else result
+        _, status = os.waitpid(pid, 0)
+        if result is None:
+            return Died(f"its process ended with status {os.waitstatus_to_exitcode(status)}")
+        return result
 
     def _end_group(self) -> NoReturn:
+        """Kill the worker and all processes that were forked from it."""
         with contextlib.suppress(OSError):
             os.killpg(self._group, signal.SIGKILL)
         os._exit(1)

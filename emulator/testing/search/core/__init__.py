@@ -1,1 +1,12 @@
-"""Drawing, simplifying and writing fault schedules; no I/O, clock or hidden randomness."""
+"""The decisions of the fault search, without I/O, a clock or hidden randomness.
+
+- ``steps`` defines a fault of a schedule.
+- ``generator`` draws faults at random times, and ``reactor`` at the lines that a run reaches.
+- ``guide`` chooses each run of a search from what earlier runs reached.
+- ``shrinker`` simplifies a schedule that fails.
+- ``label_calls`` finds the labels of ``podwire.sometimes`` in source code.
+
+Random numbers come from a function that the caller passes as ``uniform``.  Users keep seeds to
+repeat runs, so the number and the order of its calls are part of the behavior: one more call, or
+two calls that are swapped, give every seed another schedule.
+"""

@@ -1,8 +1,33 @@
-"""Chooses the next run of a search from what the earlier runs reached.
+"""Chooses the next run of a search from the lines that earlier runs reached.
 
-There are three kinds of runs.  A random run draws its faults from its seed.  A guided run draws
-them with ``reactor``.  A continued run repeats an earlier one up to a site that the calm run did
-not reach, adds a fault there, and goes on as a guided run.
+Many bugs need two faults, the second at just the right moment.  Take this handler::
+
+    1  try:
+    2      await bank.charge(order)
+    3  except TimeoutError:
+    4      await journal.mark_for_retry(order)
+
+It loses an order only if the bank is unreachable at line 2, and the pod then crashes at line 4.
+Faults at random times rarely do both, because line 4 takes a millisecond in a run of a minute.  But
+a run that reaches line 4 at all shows how to get there, and in virtual time it can be repeated
+exactly.  So the search repeats it, and adds a fault when line 4 runs.
+
+A line of the code under test, or a label of ``podwire.sometimes``, is a *site*, and each time that
+it runs is a *hit*.  A search begins with the *calm run*, which has no faults.  Its sites, here
+lines 1 and 2, are the *calm sites*.  All others, such as error handlers, are *rare sites*.
+
+Three kinds of runs take turns:
+
+- A *random* run draws faults at random times, with ``generator``.  It needs no knowledge, and so
+  also finds the bugs that have nothing to do with a line of the user's code.
+- A *guided* run adds faults when it reaches sites, with ``reactor``: a few at calm sites, and more
+  at the rare sites to which these lead.
+- A *continued* run repeats an earlier run up to a rare site, its *focus*, and is certain to get a
+  fault there if one is possible.  From then on it is a guided run.  The sites that it discovers are
+  continued in turn, so the search can build a chain of faults one link at a time.
+
+The guide spreads the faults evenly.  A site that has had fewer than most is more likely to get the
+next, and a line in a hot loop gets no more than one that runs once.
 """
 
 from __future__ import annotations
@@ -33,92 +58,144 @@ JITTERS_US: Final = (20, 100, 300)
 
 
 class Hits(NamedTuple):
-    """The block and the time at which a run first reached a site, and how often it did."""
+    """What one run recorded about one site."""
 
+    # The moment of the first hit: the index of the block, and the microseconds since its start.
     first: tuple[int, int]
     times: int = 1
     # The classes of the faults that began there.
     faults: tuple[str, ...] = ()
+    # Whether the site ran in a pod of ``Cluster.serve``, rather than only in the test itself.
     is_served: bool = False
 
 
 class Choice(NamedTuple):
-    """What makes a run differ from others; ``steps`` is None for faults drawn from the seed."""
+    """Everything that makes one run differ from the others."""
 
     seed: int
+    # The limit of the simulation's random delays, or None for no delays.
     jitter_us: int | None = None
+    # The faults to inject, or None to draw them from the seed.
     steps: tuple[Step, ...] | None = None
+    # With this, a reactor adds faults to ``steps``.
     guidance: Guidance | None = None
 
 
-class _Rare(NamedTuple):
-    """A site that the calm run did not reach, and the run that reached it earliest."""
+class _Prefix(NamedTuple):
+    """The part of a run up to a moment, which a continued run repeats."""
 
+    # The run, with only the faults that began until that moment.
     run: Choice
     moment: tuple[int, int]
 
 
 class Guide:
-    """``calm`` is what the run without faults reached."""
+    """Learns from the runs of one search, and chooses the next."""
 
     def __init__(self, uniform: Uniform, calm: Mapping[CodeLocation, Hits]) -> None:
+        """``calm`` is what the run without faults reached."""
         self._uniform = uniform
-        # Lines that run together count as one, and a frequent line counts as much as a rare one.
-        moments = len({each.first for each in calm.values()})
-        self._calm = {site: 1 / (moments * each.times) for site, each in calm.items()}
-        self._is_busy = any(each.times * moments >= MIN_CALM_HITS for each in calm.values())
-        self._served = {site for site, each in calm.items() if each.is_served}
+
+        # Lines that were first reached at the same moment run together, and form one group.  Each
+        # group gets an equal share of the first faults, which is spread over its hits.
+        groups = len({hits.first for hits in calm.values()})
+        self._calm_shares = {site: 1 / (groups * hits.times) for site, hits in calm.items()}
+        self._has_enough_moments = any(
+            groups * hits.times >= MIN_CALM_HITS for hits in calm.values()
+        )
+        self._served = {site for site, hits in calm.items() if hits.is_served}
+        # Without served code, the test itself is the code under test.
         self._test_weight = TEST_WEIGHT if self._served else 1
-        self._rare: dict[CodeLocation, _Rare] = {}
-        self._runs: Counter[CodeLocation] = Counter()
-        self._hits: Counter[CodeLocation] = Counter()
+
+        # For every site: how many faults of each class have begun there.
         self._tried: dict[CodeLocation, Counter[str]] = defaultdict(Counter)
-        self._focused: Counter[CodeLocation] = Counter()
+        # For each rare site: the earliest known way to it, how many runs have reached it, their
+        # hits together, and how many continued runs it has been given.
+        self._prefixes: dict[CodeLocation, _Prefix] = {}
+        self._runs_reaching: Counter[CodeLocation] = Counter()
+        self._total_hits: Counter[CodeLocation] = Counter()
+        self._continuations: Counter[CodeLocation] = Counter()
 
     def learn(
         self, run: Choice, injected: Sequence[Step], reached: Mapping[CodeLocation, Hits]
     ) -> None:
-        """Note the outcome of a run that passed."""
+        """Record the faults that a passed run injected, and the sites that it reached."""
         for site, hits in reached.items():
             self._tried[site].update(hits.faults)
-            if site in self._calm:
+            if site in self._calm_shares:
                 continue
             if hits.is_served:
                 self._served.add(site)
-            self._runs[site] += 1
-            self._hits[site] += hits.times
-            if site not in self._rare or hits.first < self._rare[site].moment:
-                steps = tuple(each for each in injected if (each.block, each.at_us) <= hits.first)
-                self._rare[site] = _Rare(run._replace(steps=steps, guidance=None), hits.first)
+            self._runs_reaching[site] += 1
+            self._total_hits[site] += hits.times
+            known = self._prefixes.get(site)
+            if known is None or hits.first < known.moment:
+                self._prefixes[site] = _prefix_of(run, injected, until=hits.first)
 
     def choose(self, number: int, seed: int) -> Choice:
         """Return the run with that number, from 0; ``seed`` is one that no run has had."""
         kind = ROTATION[number % len(ROTATION)]
-        fresh = Choice(seed, pick(self._uniform, JITTERS_US))
-        weights = self._weights()
-        calm = {site: share * weights[site] for site, share in self._calm.items()}
-        rare = {site: self._hits[site] / runs / weights[site] for site, runs in self._runs.items()}
-        tried = {site: {**classes} for site, classes in self._tried.items() if classes}
-        guidance = Guidance(seed, calm, rare, tried)
-        if kind == CONTINUED and self._rare:
-            site = min(self._rare, key=self._attention)
-            run, moment = chosen = self._rare[site]
-            self._focused.update(each for each, rare in self._rare.items() if rare == chosen)
-            return run._replace(guidance=guidance._replace(focus=site, begins=moment))
-        if kind != RANDOM and self._is_busy:
-            return fresh._replace(steps=(), guidance=guidance)
-        return fresh
+        jitter_us = pick(self._uniform, JITTERS_US)
+        if kind == CONTINUED and self._prefixes:
+            return self._continued_run(seed)
+        if kind != RANDOM and self._has_enough_moments:
+            return Choice(seed, jitter_us, steps=(), guidance=self._guidance(seed))
+        return Choice(seed, jitter_us)
 
-    def _weights(self) -> dict[CodeLocation, float]:
-        """A site that has had fewer faults than most gets more."""
-        counts = {site: self._tried[site].total() + 1 for site in (*self._calm, *self._rare)}
-        usual = statistics.median_high(counts.values() or [1])
-        return {
-            site: usual / count * (1 if site in self._served else self._test_weight)
-            for site, count in counts.items()
-        }
+    def _continued_run(self, seed: int) -> Choice:
+        """Return a run that repeats the way to the most neglected rare site."""
+        focus = min(self._prefixes, key=self._attention)
+        prefix = self._prefixes[focus]
+        # The other sites of the same moment get the same fault, so they have had their turn too.
+        for site, other_prefix in self._prefixes.items():
+            if other_prefix == prefix:
+                self._continuations[site] += 1
+        # The run keeps its old seed and jitter, or it would not get there.  Only the faults that
+        # the reactor adds depend on the new seed.
+        guidance = self._guidance(seed)._replace(focus=focus, begins=prefix.moment)
+        return prefix.run._replace(guidance=guidance)
 
     def _attention(self, site: CodeLocation) -> float:
-        """A continued run counts even if it has not ended yet, or did not get to its site."""
-        count = self._tried[site].total() + self._focused[site] + self._uniform()
-        return count * math.sqrt(self._runs[site])
+        """Return how much a rare site has been explored; chance breaks ties.
+
+        A continued run counts even if it has not ended yet, or did not get to its site.  A site
+        that many runs reach needs fewer continued runs, because guided runs also add faults there.
+        """
+        attempts = self._tried[site].total() + self._continuations[site] + self._uniform()
+        return attempts * math.sqrt(self._runs_reaching[site])
+
+    def _guidance(self, seed: int) -> Guidance:
+        """Return a copy of what is known so far, in the form that a reactor needs."""
+        weights = self._weights()
+        calm = {site: share * weights[site] for site, share in self._calm_shares.items()}
+        rare = {}
+        for site, runs in self._runs_reaching.items():
+            mean_hits = self._total_hits[site] / runs
+            rare[site] = mean_hits / weights[site]
+        tried = {site: dict(classes) for site, classes in self._tried.items() if classes}
+        return Guidance(seed=seed, calm=calm, rare=rare, tried=tried)
+
+    def _weights(self) -> dict[CodeLocation, float]:
+        """Return for each site the factor by which its probability of a fault is raised.
+
+        It is 1 for a site of served code that has had the median number of faults, and more for
+        one that has had fewer.
+        """
+        sites = [*self._calm_shares, *self._prefixes]
+        if not sites:
+            return {}
+        # Counting from 1 avoids a division by zero.
+        fault_counts = {site: self._tried[site].total() + 1 for site in sites}
+        median = statistics.median_high(fault_counts.values())
+        weights = {}
+        for site, count in fault_counts.items():
+            weights[site] = median / count
+            if site not in self._served:
+                weights[site] *= self._test_weight
+        return weights
+
+
+def _prefix_of(run: Choice, injected: Sequence[Step], until: tuple[int, int]) -> _Prefix:
+    """Return the part of a run up to a moment, with its faults as a fixed schedule."""
+    steps = tuple(step for step in injected if (step.block, step.at_us) <= until)
+    return _Prefix(run._replace(steps=steps, guidance=None), moment=until)

@@ -10,15 +10,23 @@ if TYPE_CHECKING:
 
 
 def labels_in(node: ast.AST, test_name: str) -> Iterator[str]:
-    """Yield the literal labels of a module, except those in other tests."""
+    """Yield the literal labels in a syntax tree, except those in tests other than ``test_name``."""
     match node:
         case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name):
             if name.startswith("test") and name != test_name:
                 return
         case ast.Call(func=ast.Name(id="sometimes") | ast.Attribute(attr="sometimes")):
-            named = [each.value for each in node.keywords if each.arg == "label"]
-            for each in (*node.args[1:2], *named):
-                if isinstance(each, ast.Constant) and isinstance(each.value, str):
-                    yield each.value
+            yield from _label_of(node)
     for child in ast.iter_child_nodes(node):
         yield from labels_in(child, test_name)
+
+
+def _label_of(call: ast.Call) -> Iterator[str]:
+    """Yield the label of a call ``sometimes(condition, label)``, if it is a literal string."""
+    arguments = call.args[1:2]
+    for keyword in call.keywords:
+        if keyword.arg == "label":
+            arguments.append(keyword.value)
+    for argument in arguments:
+        if isinstance(argument, ast.Constant) and isinstance(argument.value, str):
+            yield argument.value

@@ -13,20 +13,28 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.fault_kinds import FaultKind
 
+# All times of a schedule are whole microseconds.
 MS: Final = 1_000
 SECOND: Final = 1_000_000
-_PLAIN: Final = re.compile(r"[a-z][\w./-]*|\d+(\.\d+)?(us|ms|s)")
+# Names and durations, which YAML reads as strings without quotes, except for these words.
+_PLAIN_STRING: Final = re.compile(r"[a-z][\w./-]*|\d+(\.\d+)?(us|ms|s)")
 _YAML_WORDS: Final = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
 
 
 class Step(NamedTuple):
-    """A fault in the ``block``-th ``chaos()`` block, from 0; an action has no duration."""
+    """One fault of a schedule, such as ``{at: 100ms, for: 2s, cut: ["a,b", c], one_way: true}``."""
 
+    # The time from the start of the block.
     at_us: int
+    # 0 for a fault that happens once, such as a reset, or that lasts until the block ends.
     for_us: int
+    # The name of its kind.
     fault: str
+    # Its target, or its one or two sides.  A side can have several names, joined by commas.
     places: tuple[str, ...]
+    # The other keys of its entry, with their values.
     options: tuple[tuple[str, Any], ...] = ()
+    # The index of its ``chaos()`` block in the test.
     block: int = 0
 
     @property
@@ -42,10 +50,18 @@ class Step(NamedTuple):
     @property
     def names(self) -> set[str]:
         """The names on all sides."""
-        return {name for place in self.places for name in place.split(",")}
+        names: set[str] = set()
+        for place in self.places:
+            names.update(place.split(","))
+        return names
+
+    @property
+    def option_names(self) -> list[str]:
+        """The names of the options, without their values."""
+        return [name for name, _ in self.options]
 
     def entry(self) -> dict[str, Any]:
-        """Return the entry of a schedule."""
+        """Return the step as an entry for ``Cluster.schedule``."""
         fields: dict[str, Any] = {"at": duration_text(self.at_us)}
         if self.for_us:
             fields["for"] = duration_text(self.for_us)
@@ -55,19 +71,24 @@ class Step(NamedTuple):
 
 def duration_text(microseconds: int) -> str:
     """Return an exact Go duration, such as ``250ms`` or ``1.5s``."""
-    unit, size = ("ms", MS) if 0 < microseconds < SECOND else ("s", SECOND)
-    return f"{microseconds / size:.6f}".rstrip("0").rstrip(".") + unit
+    if 0 < microseconds < SECOND:
+        value, unit = microseconds / MS, "ms"
+    else:
+        value, unit = microseconds / SECOND, "s"
+    return f"{value:.6f}".rstrip("0").rstrip(".") + unit
 
 
 def entry_line(entry: Mapping[str, Any]) -> str:
     """Return an entry as one line of a YAML list."""
-    return "- {" + ", ".join(f"{key}: {_yaml(value)}" for key, value in entry.items()) + "}"
+    fields = [f"{key}: {_yaml(value)}" for key, value in entry.items()]
+    return "- {" + ", ".join(fields) + "}"
 
 
 def _yaml(value: object) -> str:
+    """Return a value in YAML's flow style, with quotes only where they may be needed."""
     if isinstance(value, list):
         return f"[{', '.join(map(_yaml, value))}]"
-    if isinstance(value, str) and _PLAIN.fullmatch(value) and value not in _YAML_WORDS:
+    if isinstance(value, str) and _PLAIN_STRING.fullmatch(value) and value not in _YAML_WORDS:
         return value
     return json.dumps(value)
 

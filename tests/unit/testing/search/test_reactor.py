@@ -105,6 +105,11 @@ def test_the_sites_of_one_moment_share_a_number_and_at_most_one_fault() -> None:
     assert run.reach(CALM, 6) is not None
 
 
+def test_only_a_site_with_a_probability_above_1_gets_a_second_fault_at_one_moment() -> None:
+    run = Run(rare={RARE: 0.29, NEW: 0.3})
+    assert [run.reach(site, 5) is not None for site in (CALM, NEW, RARE)] == [True, False, True]
+
+
 @pytest.mark.parametrize(("level", "budget"), [(0, 6), (1, 9), (2, 12)])
 def test_a_run_adds_no_more_faults_than_its_budget(level: int, budget: int) -> None:
     run = Run(level=level)
