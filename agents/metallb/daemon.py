@@ -150,16 +150,16 @@ class BgpSpeaker:
         for obj, ip in run.failed_peers():
             from podwire.agents.metallb.core.mistakes import find_mistake
 
-            if found := find_mistake(obj, machine, run.addresses(), topology, self._node.taken):
+            if reason := find_mistake(obj, machine, run.addresses(), topology, self._node.taken):
                 peer = self._node.name_of(ip) or format_ip(ip)
                 yield Misconfiguration(
-                    "session-down",
-                    f"MetalLB's speaker has no BGP session with {peer} ({found.why}).",
-                    found.remedy,
-                    [peer],
+                    kind=reason.kind,
+                    cause=f"MetalLB's speaker has no BGP session with {peer} ({reason.cause}).",
+                    remedy=reason.remedy,
+                    peers=[peer],
                     is_local=False,
                     needs_failed_session=True,
-                    command=found.command,
+                    command=reason.commands[0],
                 )
 
 

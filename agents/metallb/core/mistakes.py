@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from podwire.agents.metallb.core.peering import routers_of
 from podwire.agents.metallb.core.speaker import speaker_config
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.client.announcements import OFF_LINK, TAKEN
 from podwire.emulator.kube.counterfactuals import assign, kubectl, named, undo, variants
 from podwire.emulator.kube.metallb.kinds import PEERS
@@ -17,53 +18,97 @@ if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.metallb.model import Peer
     from podwire.emulator.net.topology import Address, Topology
-
-
-class Mistake(NamedTuple):
-    """Why a session cannot work, as a clause, and the remedy with its command."""
-
-    why: str
-    remedy: str
-    command: Sequence[str] = ()
 
 
 def find_mistake(
     obj: Object, node: str, addresses: Sequence[Address], topology: Topology, taken: Container[str]
-) -> Mistake | None:
-    """Compare a BGPPeer with the routers; the pod network has the sessions with ``taken``."""
-    peer, name, resource = read_peer(obj), named("BGPPeer", obj), PEERS.qualified
+) -> Reason | None:
+    """Return why a node's session for a BGPPeer cannot work; None if the object looks right.
+
+    The reason's cause is a clause, and it has exactly one command.  ``addresses`` are the node's,
+    and ``taken`` those of the routers with which the pod network already has a session.
+    """
+    peer = read_peer(obj)
     address = peer.address or 0
-    machine = topology.by_address.get(address)
-    routers = routers_of(topology, node, (ip_version(address),)) if node in topology.by_name else ()
-    router = next((each for each in routers if each.address == address), None)
-
-    def problem(candidate: Object) -> str:
-        read = read_peer(candidate)
-        if rejected := speaker_config(addresses[0].ip, addresses, [read], ())[1]:
-            return rejected[0].reason
-        return f"it listens on port {router.port}" if router and read.port != router.port else ""
-
-    def corrected(field: str, value: object, fact: str) -> Mistake:
-        why = f"{name} has {field} {obj['spec'].get(field)}, but {fact}"
-        return Mistake(why, f"Set it to {value}", assign(resource, obj, ("spec", field), value))
-
     if format_ip(address) in taken:
-        remedy = "Delete MetalLB's BGPPeer, and let the pod network announce the pool"
-        return Mistake(f"{name}: {TAKEN}", remedy, kubectl("delete", resource, obj))
+        return _reason(
+            f"{named('BGPPeer', obj)}: {TAKEN}",
+            remedy="Delete MetalLB's BGPPeer, and let the pod network announce the pool",
+            command=kubectl("delete", PEERS.qualified, obj),
+        )
+
+    routers = routers_of(topology, node, (ip_version(address),)) if node in topology.by_name else ()
+    router = _router_at(address, routers)
+    # An AS number of 0 accepts any.
     if router and peer.peer_asn not in (0, router.peer_asn):
-        return corrected("peerASN", router.peer_asn, f"the peer is in AS {router.peer_asn}")
-    meant = [each for each in routers if peer.peer_asn in (0, each.peer_asn)]
-    if len(meant) == 1 and (machine is None or machine.kind == "node"):
-        right = format_ip(meant[0].address or 0)
-        return corrected("peerAddress", right, f"the router {meant[0].name} is {right}")
-    if (why := problem(obj)) == OFF_LINK:
-        remedy = "Give it nodeSelectors for the nodes on that link, or correct its peerAddress"
-        why = f"{name} is on another link, and ebgpMultiHop is not set"
-        return Mistake(why, remedy, kubectl("edit", resource, obj))
-    for each in variants(obj) if why else ():
-        with contextlib.suppress(ConfigError):
-            if not problem(each.changed):
-                why = f"{name} has {each.setting}, but {why}"
-                return Mistake(why, "Remove that setting", undo(resource, obj, each))
+        fact = f"the peer is in AS {router.peer_asn}"
+        return _wrong_value(obj, "peerASN", correct=router.peer_asn, fact=fact)
+
+    in_peer_as = [candidate for candidate in routers if peer.peer_asn in (0, candidate.peer_asn)]
+    machine = topology.by_address.get(address)
+    if len(in_peer_as) == 1 and (machine is None or machine.kind == "node"):
+        intended = in_peer_as[0]
+        correct = format_ip(intended.address or 0)
+        fact = f"the router {intended.name} is {correct}"
+        return _wrong_value(obj, "peerAddress", correct=correct, fact=fact)
+
+    return _unworkable_setting(obj, addresses, router)
+
+
+def _router_at(address: int, routers: Sequence[Peer]) -> Peer | None:
+    for router in routers:
+        if router.address == address:
+            return router
     return None
+
+
+def _wrong_value(obj: Object, field: str, *, correct: object, fact: str) -> Reason:
+    """Return the reason for a field of the spec that contradicts a ``fact``."""
+    return _reason(
+        f"{named('BGPPeer', obj)} has {field} {obj['spec'].get(field)}, but {fact}",
+        remedy=f"Set it to {correct}",
+        command=assign(PEERS.qualified, obj, ("spec", field), correct),
+    )
+
+
+def _unworkable_setting(
+    obj: Object, addresses: Sequence[Address], router: Peer | None
+) -> Reason | None:
+    """Return the setting without which a session would work, by omitting one at a time."""
+    name = named("BGPPeer", obj)
+    error = _session_error(obj, addresses, router)
+    if not error:
+        return None
+    if error == OFF_LINK:
+        return _reason(
+            f"{name} is on another link, and ebgpMultiHop is not set",
+            remedy="Give it nodeSelectors for the nodes on that link, or correct its peerAddress",
+            command=kubectl("edit", PEERS.qualified, obj),
+        )
+    for variant in variants(obj):
+        # A variant without a required field is invalid.
+        with contextlib.suppress(ConfigError):
+            if not _session_error(variant.changed, addresses, router):
+                return _reason(
+                    f"{name} has {variant.setting}, but {error}",
+                    remedy="Remove that setting",
+                    command=undo(PEERS.qualified, obj, variant),
+                )
+    return None
+
+
+def _session_error(obj: Object, addresses: Sequence[Address], router: Peer | None) -> str:
+    """Return why the speaker rejects a BGPPeer, or cannot connect to its router; otherwise ""."""
+    peer = read_peer(obj)
+    _, rejected = speaker_config(addresses[0].ip, addresses, peers=[peer], routes=())
+    if rejected:
+        return rejected[0].reason
+    if router and peer.port != router.port:
+        return f"it listens on port {router.port}"
+    return ""
+
+
+def _reason(cause: str, *, remedy: str, command: Sequence[str]) -> Reason:
+    return Reason(kind="session-down", cause=cause, remedy=remedy, commands=[command])
