@@ -1,6 +1,33 @@
 """Probes a cluster as a client would, and explains failures: ``trace`` and ``diagnose``.
 
-``gather`` reads the ``Evidence``, and ``lasting_findings`` diagnoses it.  For a trace, ``tracer``
-resolves the arguments (``targets``) and runs a ``prober``, whose ``sender`` records the steps of
-each packet; ``trace_result`` is the outcome.  ``matrix`` probes many pairs.  ``core`` decides.
+The modules here talk to the cluster, and the package ``core`` makes all decisions without I/O.
+
+- Both commands start with ``gather``, which reads the API's objects and each node's state into the
+  ``Evidence``.  After a failure, ``daemons`` asks the nodes' daemons for their reasons.
+- ``podwire trace`` is ``tracer``.  It resolves the arguments (``targets``), and runs a ``prober``,
+  whose ``sender`` records the steps of each packet.  ``backends`` continues behind a proxy, and
+  ``trace_result`` prints the outcome.  ``matrix`` probes many pairs.
+- ``podwire diagnose`` is ``lasting_findings``.  It sends no packet: the ``walker`` has the nodes
+  follow imagined connections instead.
+
+Several records describe a cause, and each of them ends as a ``Finding``::
+
+    Reason ───────────────────────────┐
+    Misconfiguration ──> Obstacle ────┼──> Finding
+    PolicyProblem ────────────────────┘
+
+- A ``Finding`` (``core/finding.py``) is what users get.  It has a depth, by which it is ranked, and
+  finished sentences whose commands are quoted for the user's shell and cluster.
+- An ``Obstacle`` (``core/obstacle.py``) holds a finding and adds its extent: the machines that it
+  separates, and what it breaks between them.  It exists only inside ``core``.
+- A ``Reason`` (``host/control/reasons.py``) is what a daemon or a controller knows about its own
+  decision.  That code lies below diagnosis, and knows neither the rank nor the user's shell, so it
+  gives no depth, and its commands are lists of arguments.
+- A ``Misconfiguration`` (``agents/pod_network/node.py``) is a setting that a node reports without
+  being asked.  It names the affected peers, so it can become an obstacle.
+- A ``PolicyProblem`` (``agents/networkpolicy/core/flows.py``) is what a pod network finds in its
+  own kinds of policies.  Unlike a reason, it can be a mere note.
+
+``ReachFinding`` is not among them: it is an entry of the report of ``podwire reach``, which
+examines manifests and not a running cluster.
 """

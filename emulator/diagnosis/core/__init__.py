@@ -1,7 +1,27 @@
-"""Derives causes from the state of a cluster; no I/O.
+"""Derives causes from the state of a cluster, without I/O.
 
-The inputs are the ``evidence`` and, for a trace, the ``attempt``; the result is a ``finding``.
-``causes`` combines the layers, each of which imports only the later ones: ``dns`` and
-``policies``; ``explainers``; ``datapath``; ``survey``, which collects all obstacles; ``fabric``;
-``routing`` and ``services``.  Decisions use fields, not the wording of Podwire's messages.
+The inputs are the ``evidence`` and, for a connection that fails, the ``attempt``.  The result is a
+``finding``.  Start reading at ``causes``, whose ``explain`` and ``diagnose`` combine these layers.
+Each layer imports only those below it:
+
+- ``dns``: lookups that fail, and the settings of CoreDNS and its clients.
+- ``explainers``: the causes of a failed attempt that need the obstacles of the whole cluster.
+- ``datapath``: packets that the kernels of nodes and pods lose.
+- ``survey``: the list of all faults between machines, each an ``obstacle``.
+- ``fabric``: the paths through routers, and the obstacles on them.
+- ``policies``: what network policies do to a connection.
+- ``routing``: the single kinds of obstacles, such as failed machines, links and sessions.
+- ``services``: Services, their pods, Ingresses and Gateways.
+
+``causes`` then adds the daemons' own ``reasons``, turns the problems of pods into effects of their
+obstacles (``attribution``), and removes duplicates (``merge``).  If nothing explains an attempt,
+``symptoms`` describes it.
+
+For ``podwire trace``, ``causal_order``, ``exchanges``, ``journey`` and ``path`` turn recorded steps
+into the printed path, and ``choices`` and ``suspects`` decide what to probe and read next.  For
+``podwire diagnose``, ``flow_plan`` chooses connections, ``walked_paths`` follows them, ``outcomes``
+explains those that fail, and ``report`` prints the findings.
+
+Decisions use fields, and not the wording of Podwire's messages; the only exception is
+``earlier_releases``.  They see one IP version at a time; see ``families``.
 """
