@@ -27,7 +27,8 @@ def test_readings_narrow_an_offset_unless_they_contradict_it() -> None:
 
 def test_an_early_arrival_and_all_later_steps_of_its_machine_move_behind_the_departure() -> None:
     steps = step("b", "receive", at=1), step("b", at=1.5), step("a", "transmit", at=2)
-    assert merged(*steps) == [("a", 2), ("b", 2.000001), ("b", 2.500001)]
+    assert merged(*steps) == merged(*reversed(steps))
+    assert merged(step("b", at=0), *steps)[1:] == [("a", 2), ("b", 2.000001), ("b", 2.500001)]
 
 
 @pytest.mark.parametrize(("sent_at", "first"), [(5, "a"), (5.1, "b")])

@@ -88,7 +88,10 @@ def test_an_unexplained_loss_is_due_to_an_obstacle_between_the_nodes(
     through_service = exchange(address="10.96.0.20", endpoint=SERVER_IP)
     unknown = exchange(address="8.8.8.8")
     assert causes.explain(attempt(exchange()), evidence).kind == "link-cut"
-    assert causes.explain(attempt(unknown, through_service), evidence).kind == "link-cut"
+    assert (
+        causes.explain(attempt(exchange(result="ok"), unknown, through_service), evidence).kind
+        == "link-cut"
+    )
     for other in (exchange(result="refused"), exchange(purpose="lookup")):
         assert causes.explain(attempt(other), evidence) == explained
     stopped = node("node-0", daemon_faults=[daemon_fault("felix")])
@@ -115,6 +118,7 @@ def test_only_an_unworkable_setting_replaces_wrong_kernel_state(layers: Any) -> 
         (Depth.KERNEL, state, "A setting."),
         (Depth.SESSION, state, "It fails."),
         (Depth.KERNEL, CUT, "It fails."),
+        (Depth.KERNEL, "node-0", "It fails."),
     ):
         layers(finding(depth))
         evidence = cluster(near, "node-1", objects=[WEB])
@@ -213,6 +217,7 @@ def test_findings_are_merged_by_cause_and_ranked_by_depth_and_effects(layers: An
         ([], [finding(Depth.KERNEL)], ["IPv6: It fails."]),
         ([finding(Depth.SESSION)], [], ["IPv4: It fails."]),
         ([finding(Depth.KERNEL)], [finding(Depth.KERNEL)], ["It fails."]),
+        ([finding(Depth.KERNEL)], [finding(Depth.KERNEL, remedy="ip -6")], ["It fails."]),
         ([], [finding(Depth.SERVICE)], ["It fails."]),
         ([], [finding(Depth.KERNEL, kind="mtu")], ["It fails."]),
         ([], [finding(Depth.KERNEL, "IPv6 is off.")], ["IPv6 is off."]),
@@ -245,13 +250,15 @@ def test_cluster_dns_is_checked_only_in_the_primary_ip_version(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def check(evidence: Any) -> list[Finding]:
-        return [finding(cause=f"Version {evidence.version}.")]
+        return [finding(cause=f"DNS {evidence.version}")]
 
-    monkeypatch.setattr(causes, "CHECKS", [check])
+    def other_check(evidence: Any) -> list[Finding]:
+        return [finding(cause=f"Other {evidence.version}")]
+
+    monkeypatch.setattr(causes, "CHECKS", [check, other_check])
     monkeypatch.setattr(causes, "_OF_PRIMARY", [check])
-    assert causes.diagnose(cluster(ranges={6: DUAL[6], 4: DUAL[4]})) == [
-        finding(cause="Version 6.")
-    ]
+    found = causes.diagnose(cluster(ranges={6: DUAL[6], 4: DUAL[4]}))
+    assert [each.cause for each in found] == ["DNS 6", "Other 6", "Other 4"]
 
 
 def test_a_transient_finding_lasts_if_its_kind_and_subject_recur() -> None:
@@ -346,7 +353,7 @@ def test_a_detail_counts_only_beside_a_finding_of_its_kind() -> None:
     detail = Reason(
         "mtu", "A setting.", "Undo it.", subject=("Pod", "web", "default"), is_detail=True
     )
-    evidence, failed = cluster(reasons={QUESTION: [("node-0", detail)]}), attempt(exchange())
+    evidence, failed = cluster(reasons={QUESTION: [("node-2", detail)]}), attempt(exchange())
     assert reasons.explain(failed, evidence, None) is None
     assert reasons.explain(failed, evidence, finding()) is None
     assert reasons.explain(failed, evidence, finding(kind="mtu")) == (

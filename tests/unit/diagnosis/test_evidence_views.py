@@ -60,7 +60,7 @@ def test_an_address_belongs_to_the_pod_that_currently_has_it() -> None:
         pod("new", ip=""),
     ]
     for pods in ([current, stale], [stale, current]):
-        assert cluster(objects=[*pods, *others]).pods_by_address == {"10.244.0.5": current}
+        assert cluster(objects=[*others, *pods]).pods_by_address == {"10.244.0.5": current}
 
 
 def test_an_assigned_address_stays_its_owners_and_dummy_devices_own_none() -> None:

@@ -89,6 +89,7 @@ def test_kernel_state_and_harmless_obstacles_cut_no_path() -> None:
     kernel = obstacle("tor-0", depth=Depth.KERNEL)
     assert fabric_with(kernel, obstacle("tor-0", breaks=Breaks.SERVICES)).obstacles == []
     assert kernel.lies_between is None
+    assert fabric_with(kernel, obstacle("tor-1")).cut_set("node-0", "node-2") != []
 
 
 def test_a_nodes_own_session_matters_only_for_routes() -> None:
@@ -157,8 +158,12 @@ def test_a_server_is_behind_routers_only_if_it_runs_on_a_node() -> None:
     failed = obstacle("tor-0")
     fabric_with(failed, network=replace(RACKS, machines=(*RACKS.machines, etcd)))
     assert failed.separates("node-0", "etcd")
-    assert not failed.separates("node-0", "controlplane")
-    assert not failed.separates("controlplane", "node-0")
+    for outside in ("controlplane", "10.9.9.9"):
+        assert not failed.separates("node-0", outside)
+        assert not failed.separates(outside, "node-0")
+    transit = obstacle("spine-0", filters_transit=True)
+    fabric_with(transit)
+    assert not transit.separates("controlplane", "10.9.9.9")
 
 
 def consequence(found: Obstacle, *others: Obstacle, **fields: Any) -> str:
@@ -207,7 +212,8 @@ def test_other_faults_keep_their_consequence() -> None:
     assert consequence(obstacle("tor-1", **SESSION)) == ""
     assert consequence(obstacle("node-2")) == ""
     assert consequence(obstacle("node-0", "node-1", segment="s0")) == ""
-    assert consequence(obstacle("tor-0"), network=routed_topology(LINKS[:1])) == ""
+    one_rack = routed_topology(LINKS[:1])
+    assert consequence(obstacle("tor-0"), obstacle("node-0"), network=one_rack) == ""
     stub = routed_topology([*LINKS, "spine-0 border"])
     assert consequence(obstacle("spine-0", "border"), network=stub) == ""
 

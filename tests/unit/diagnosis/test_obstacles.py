@@ -146,8 +146,9 @@ def test_after_a_packet_has_crossed_a_daemon_without_effects_does_not_count(
 def test_rules_are_stale_through_the_nodes_own_fault_or_its_path_to_the_api_server(
     surveyed: list[Obstacle], ends: list[str], fields: dict[str, Any], explains: bool
 ) -> None:
-    surveyed.append(obstacle(*ends, **fields))
-    assert survey.why_stale(cluster(), "a") is (surveyed[0].finding if explains else None)
+    root = obstacle(*ends, **fields)
+    surveyed += [obstacle("a", breaks=Breaks.NOTHING), root]
+    assert survey.why_stale(cluster(), "a") is (root.finding if explains else None)
 
 
 def test_only_a_shared_subnet_makes_an_address_ambiguous(surveyed: list[Obstacle]) -> None:

@@ -116,6 +116,12 @@ def test_only_a_node_with_one_link_besides_the_management_network_is_isolated() 
     assert (found[0].peers, found[0].segment) == (frozenset(), "")
 
 
+def test_the_management_interface_counts_if_it_is_the_only_one() -> None:
+    root = {"devices": [device("eth0", "172.18.0.2/24", up=False)]}
+    (found,) = failed_interfaces(cluster(node("controlplane", root=root), topology=RACK))
+    assert found.finding.problem == "controlplane's eth0 is down"
+
+
 def test_both_ends_of_a_link_without_a_carrier_are_one_finding() -> None:
     states = {"tor": {"eth1": {"carrier": False}}, "spine": {"eth0": {"carrier": False}}}
     (found,) = lost_carriers(routed_cluster(RACK, states), [])

@@ -9,7 +9,7 @@ import pytest
 from podwire import Depth
 from podwire.emulator.diagnosis.core.obstacle import Breaks
 from podwire.emulator.diagnosis.core.routing import detours
-from podwire.emulator.diagnosis.core.routing.links import failed_links
+from podwire.emulator.diagnosis.core.routing.links import failed_links, in_link_order
 from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
 from podwire.emulator.net.topology import ActiveFault, Topology
 from tests.support.diagnosis.evidence import (
@@ -46,6 +46,11 @@ def find(
         states.append(node(name, links=links, detours=(hops or {}).get(name, {})))
     network = topology(*names(count), faults=tuple(map(ActiveFault, faults)))
     return [*failed_links(cluster(*states, topology=network), frozenset(failed.split()))]
+
+
+def test_links_are_ordered_by_their_first_end_and_then_by_their_second() -> None:
+    links = [("node-2", "node-3"), ("node-2", "node-20"), ("node-10", "node-11")]
+    assert in_link_order(reversed(links)) == links
 
 
 def test_a_cut_that_both_ends_report_is_one_obstacle() -> None:

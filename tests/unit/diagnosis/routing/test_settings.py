@@ -46,7 +46,7 @@ def test_a_suspicious_setting_counts_only_while_a_session_is_down() -> None:
     suspicious = setting(needs_failed_session=True)
     assert len(find(suspicious, setting(), sessions=[session("node-1")])) == 1
     (found,) = find(suspicious, sessions=[session("node-2"), session("node-1", up=False)])
-    assert found.breaks == Breaks.ROUTES
+    assert (found.finding.kind, found.breaks) == ("wrong-interface", Breaks.ROUTES)
 
 
 def test_a_missing_pod_network_counts_only_while_pods_wait() -> None:
