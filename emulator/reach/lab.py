@@ -25,7 +25,7 @@ from podwire.emulator.diagnosis.core.objects import (
     selected_pods,
 )
 from podwire.emulator.diagnosis.core.outcomes import attempt_of
-from podwire.emulator.diagnosis.core.policies.drops import end_at, policies_of
+from podwire.emulator.diagnosis.core.policies.evaluation import end_at, policies_of
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.walked_paths import Path
 from podwire.emulator.diagnosis.gather import gather

@@ -27,11 +27,13 @@ from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
     explain_loss,
     explain_stopped,
 )
+from podwire.emulator.diagnosis.core.explainers.outdated_rules import (
+    explain_outdated,
+    explain_outdated_policy,
+)
 from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
 from podwire.emulator.diagnosis.core.explainers.service_failures import (
     explain_other_family,
-    explain_outdated,
-    explain_outdated_policy,
     explain_services,
 )
 from podwire.emulator.diagnosis.core.families import version_of

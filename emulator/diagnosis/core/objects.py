@@ -1,9 +1,14 @@
-"""Reads Services, endpoints and pods from the evidence, and names them in sentences."""
+"""Reads Services, endpoints, pods and events from the evidence, and names them in findings.
+
+The objects are plain dictionaries, as the API server sends them.  The functions whose names begin
+with ``_index`` are arguments of ``Evidence.find``, which runs each one once and keeps the result,
+so that a lookup does not read all objects again.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import chain, islice, product
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
@@ -21,8 +26,14 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
 
+# The label with which an EndpointSlice names its Service.
 SERVICE_NAME: Final = "kubernetes.io/service-name"
+# A sentence lists this many items, and counts the rest.
 MAX_LISTED: Final = 3
+# Names and commands omit these: that of cluster-scoped objects, and kubectl's default.
+_IMPLICIT_NAMESPACES: Final = ("", "default")
+# In the index of spellings, every Service of a namespace has this one.
+_ANY_SPELLING: Final = ""
 
 
 class Endpoint(NamedTuple):
@@ -34,23 +45,33 @@ class Endpoint(NamedTuple):
     ready: bool
 
 
+# Names, commands and findings
+
+
 def label(obj: Object) -> str:
     """Return an object's name, with its namespace unless that is ``default``."""
     namespace = namespace_of(obj)
-    return name_of(obj) if namespace in ("", "default") else f"{namespace}/{name_of(obj)}"
+    if namespace in _IMPLICIT_NAMESPACES:
+        return name_of(obj)
+    return f"{namespace}/{name_of(obj)}"
 
 
 def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
     """Return a kubectl command for an object; without a ``kind``, the verb implies a pod."""
     namespace, name = namespace_of(obj), name_of(obj)
-    option = () if namespace in ("", "default") else ("-n", namespace)
-    # Alone, a name that begins with a dash would be an option.
-    target = (f"{kind or 'pod'}/{name}",) if name.startswith("-") else filter(None, (kind, name))
-    return Command("kubectl", (*option, *verb.split(), *target, *arguments))
+    words = verb.split()
+    if namespace not in _IMPLICIT_NAMESPACES:
+        words = ["-n", namespace, *words]
+    if name.startswith("-"):
+        # As a separate argument, kubectl would read this name as an option.
+        words.append(f"{kind or 'pod'}/{name}")
+    else:
+        words.extend(filter(None, (kind, name)))
+    return Command("kubectl", (*words, *arguments))
 
 
 def patch(obj: Object, kind: str, path: counterfactuals.Path, value: object) -> str:
-    """Return the command that sets a field; a last part "-" appends to a list."""
+    """Return the command that sets a field; a path that ends with "-" appends to a list."""
     program, *arguments = counterfactuals.assign(kind, obj, path, value)
     return str(Command(program, tuple(arguments)))
 
@@ -65,30 +86,19 @@ def listed(words: Iterable[object]) -> str:
     return phrases.listed(words, MAX_LISTED)
 
 
-def _names(evidence: Evidence) -> Entries:
-    """Index the Services by name, and by namespace and the spellings of the name."""
-    for each in evidence.all("Service"):
-        yield name_of(each), each
-        keys = product((namespace_of(each), ANY_NAMESPACE), ("", *spellings(name_of(each))))
-        yield from ((key, each) for key in keys)
-
-
-def services_named(name: str, evidence: Evidence) -> Sequence[Object]:
-    """Return the Services that have a name, in all namespaces."""
-    return evidence.find(_names, name)
-
-
-def similar_service(name: str, namespace: str, evidence: Evidence) -> str:
-    """Return the name of a Service of which ``name`` may be a misspelling, or ""."""
-    groups = (evidence.find(_names, (namespace, word)) for word in (*spellings(name), ""))
-    return similar(name, map(name_of, islice(chain(*groups), MAX_CANDIDATES)))
-
-
 def punctuated(finding: Finding) -> Finding:
-    """End the sentences of a finding with periods, unless they end with a command to paste."""
-    has_command = ": " in finding.remedy
-    remedy = finding.remedy if has_command else f"{finding.remedy.removesuffix('.')}."
-    return replace(finding, cause=f"{finding.cause.removesuffix('.')}.", remedy=remedy)
+    """End the cause and the remedy with a period, except a remedy that ends with a command.
+
+    A command follows a colon, and users would paste the period with it.
+    """
+    remedy = finding.remedy
+    if ": " not in remedy:
+        remedy = _with_period(remedy)
+    return replace(finding, cause=_with_period(finding.cause), remedy=remedy)
+
+
+def _with_period(sentence: str) -> str:
+    return f"{sentence.removesuffix('.')}."
 
 
 def subject(kind: str, obj: Object) -> Subject:
@@ -101,53 +111,110 @@ def about_service(kind: FindingKind, service: Object, cause: str, remedy: str) -
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("Service", service))
 
 
+# Conditions, events and nodes
+
+
 def condition(obj: Object, kind: str) -> Object:
-    """Return a condition of an object's status; empty if it has none of this type."""
-    return next((each for each in items(obj, "status", "conditions") if each["type"] == kind), {})
+    """Return a condition of an object's status; it is empty if there is none of this type."""
+    conditions: list[Object] = items(obj, "status", "conditions")
+    for candidate in conditions:
+        if candidate["type"] == kind:
+            return candidate
+    return {}
 
 
-def _events(evidence: Evidence) -> Entries:
-    return ((dig(each, "involvedObject", "uid"), each) for each in evidence.all("Event"))
+def _index_events(evidence: Evidence) -> Entries:
+    """Index the events by the UID of their object."""
+    for event in evidence.all("Event"):
+        yield dig(event, "involvedObject", "uid"), event
 
 
 def events_of(obj: Object, evidence: Evidence, *reasons: str) -> list[Object]:
     """Return the events of an object that have one of the reasons."""
-    found = evidence.find(_events, obj["metadata"].get("uid"))
-    return [each for each in found if each.get("reason") in reasons]
+    events = evidence.find(_index_events, obj["metadata"].get("uid"))
+    return [event for event in events if event.get("reason") in reasons]
 
 
-def last_warning(obj: Object, evidence: Evidence, *reasons: str, part: str = "") -> str:
+def last_warning(obj: Object, evidence: Evidence, *reasons: str, container: str = "") -> str:
     """Return the message of an object's latest event with one of the reasons, or "".
 
-    ``part`` restricts the events to those of one container.
+    With ``container``, only the events of that container of a pod count.
     """
-    found = [
-        event
-        for event in events_of(obj, evidence, *reasons)
-        if (not part or (event["involvedObject"].get("fieldPath") or "}").endswith(f"{{{part}}}"))
-    ]
-    found.sort(key=lambda event: event.get("lastTimestamp") or "")
-    return str(found[-1].get("message", "")) if found else ""
+    events = events_of(obj, evidence, *reasons)
+    if container:
+        events = [event for event in events if _is_about_container(event, container)]
+    if not events:
+        return ""
+    # Timestamps have whole seconds.  The sort is stable, so the last of equal ones wins.
+    events.sort(key=lambda event: event.get("lastTimestamp") or "")
+    return str(events[-1].get("message", ""))
+
+
+def _is_about_container(event: Object, container: str) -> bool:
+    """Return whether an event has a field path such as ``spec.containers{NAME}``."""
+    field_path: str = event["involvedObject"].get("fieldPath") or ""
+    return field_path.endswith(f"{{{container}}}")
 
 
 def machine_of(node_name: str, evidence: Evidence) -> str:
-    """Return the machine of a Node object, which may have another name."""
+    """Return the name of a Node object's machine, or ``node_name`` if no machine matches.
+
+    The names differ if the kubelet registers under another one, such as its address.
+    """
     if node_name in evidence.nodes or node_name in evidence.silent:
         return node_name
     node = evidence.get("Node", node_name)
-    addresses = {each["address"] for each in items(node, "status", "addresses")}
-    machines = evidence.topology.by_name.values()
-    return next(
-        (each.name for each in machines if each.interfaces and format_ip(each.ip) in addresses),
-        node_name,
-    )
+    addresses = {entry["address"] for entry in items(node, "status", "addresses")}
+    for machine in evidence.topology.by_name.values():
+        if machine.interfaces and format_ip(machine.ip) in addresses:
+            return machine.name
+    return node_name
+
+
+# Services
+
+
+def _index_service_names(evidence: Evidence) -> Entries:
+    """Index the Services by their name, and by pairs of a namespace and a spelling of the name."""
+    for service in evidence.all("Service"):
+        name = name_of(service)
+        yield name, service
+        for spelling in (_ANY_SPELLING, *spellings(name)):
+            yield (namespace_of(service), spelling), service
+            yield (ANY_NAMESPACE, spelling), service
+
+
+def services_named(name: str, evidence: Evidence) -> Sequence[Object]:
+    """Return the Services that have a name, in all namespaces."""
+    return evidence.find(_index_service_names, name)
+
+
+def similar_service(name: str, namespace: str, evidence: Evidence) -> str:
+    """Return the name of a Service of which ``name`` may be a misspelling, or "".
+
+    Comparing names is slow, so only a few Services are tried, first those within one typo.
+    """
+    groups = []
+    for spelling in (*spellings(name), _ANY_SPELLING):
+        groups.append(evidence.find(_index_service_names, (namespace, spelling)))
+    candidates = islice(chain(*groups), MAX_CANDIDATES)
+    return similar(name, map(name_of, candidates))
 
 
 def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
     """Return the pods that a Service selects, whatever their state."""
-    selector = {"matchLabels": service["spec"].get("selector")}
-    pods = selected("Pod", namespace_of(service), selector, evidence)
-    return [*pods] if selector["matchLabels"] else []
+    labels = service["spec"].get("selector")
+    if not labels:
+        return []
+    return list(selected("Pod", namespace_of(service), {"matchLabels": labels}, evidence))
+
+
+def external_addresses(service: Object) -> list[str]:
+    """Return a Service's load balancer addresses and external IPs."""
+    return [*addresses_of(service), *items(service, "spec", "externalIPs")]
+
+
+# Ports and endpoints
 
 
 def ports_of(service: Object) -> list[Object]:
@@ -160,49 +227,69 @@ def protocol_of(port: Object) -> str:
     return str(port.get("protocol", "TCP")).lower()
 
 
+def containers_of(pod: Object) -> list[Object]:
+    """Return a pod's containers, followed by its init containers, which include sidecars."""
+    return [*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers")]
+
+
 def container_ports(pod: Object) -> list[Object]:
     """Return the ports that a pod's containers declare."""
-    containers = (*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers"))
-    return [port for container in containers for port in items(container, "ports")]
+    ports = []
+    for container in containers_of(pod):
+        ports += items(container, "ports")
+    return ports
 
 
-def external_addresses(service: Object) -> list[str]:
-    """Return a Service's load balancer addresses and external IPs."""
-    return [*addresses_of(service), *items(service, "spec", "externalIPs")]
-
-
-def _slices(evidence: Evidence) -> Entries:
-    for each in evidence.all("EndpointSlice"):
-        yield (namespace_of(each), dig(each, "metadata", "labels", SERVICE_NAME)), each
+def _index_slices(evidence: Evidence) -> Entries:
+    """Index the EndpointSlices by the namespace and the name of their Service."""
+    for endpoint_slice in evidence.all("EndpointSlice"):
+        service_name = dig(endpoint_slice, "metadata", "labels", SERVICE_NAME)
+        yield (namespace_of(endpoint_slice), service_name), endpoint_slice
 
 
 def slices_of(service: Object, evidence: Evidence) -> Sequence[Object]:
     """Return the EndpointSlices of a Service."""
-    return evidence.find(_slices, (namespace_of(service), name_of(service)))
+    return evidence.find(_index_slices, (namespace_of(service), name_of(service)))
 
 
 def port_key(port: Object) -> tuple[str, str]:
-    """Return what relates a port of a Service to one of an EndpointSlice."""
+    """Return the name and the protocol, which relate a Service's port to an EndpointSlice's."""
     return port.get("name") or "", protocol_of(port)
+
+
+def is_endpoint_ready(entry: Object) -> bool:
+    """Return whether an entry of an EndpointSlice is ready; without the condition, it is."""
+    return dig(entry, "conditions", "ready") is not False
 
 
 def endpoints_of(service: Object, port: Object | None, evidence: Evidence) -> list[Endpoint]:
     """Return the endpoints that get the connections to a port, or to any port if it is None.
 
-    Terminating endpoints that still serve get them if no endpoint is ready.
+    As in kube-proxy, terminating endpoints that still serve get them if no endpoint is ready.
     """
-    found = []
-    for piece in slices_of(service, evidence):
-        numbers = [
-            each.get("port") or 0
-            for each in items(piece, "ports")
-            if port is None or port_key(each) == port_key(port)
-        ]
-        if port is None:
-            numbers = numbers[:1] or [0]
-        for each in items(piece, "endpoints"):
-            ready = dig(each, "conditions", "ready") is not False
-            if ready or dig(each, "conditions", "serving"):
-                ip, node = each["addresses"][0], each.get("nodeName") or ""
-                found += [Endpoint(ip, number, node, ready) for number in numbers]
-    return [each for each in found if each.ready] or found
+    ready: list[Endpoint] = []
+    terminating: list[Endpoint] = []
+    for endpoint_slice in slices_of(service, evidence):
+        for_port = _port_numbers(endpoint_slice, port)
+        for entry in items(endpoint_slice, "endpoints"):
+            is_ready = is_endpoint_ready(entry)
+            if not is_ready and not dig(entry, "conditions", "serving"):
+                continue
+            ip, node = entry["addresses"][0], entry.get("nodeName") or ""
+            group = ready if is_ready else terminating
+            for number in for_port:
+                group.append(Endpoint(ip, number, node, is_ready))
+    return ready or terminating
+
+
+def _port_numbers(endpoint_slice: Object, service_port: Object | None) -> list[int]:
+    """Return the numbers to which a slice maps a Service's port; 0 stands for a missing number.
+
+    For None, return exactly one number, so that each endpoint is listed once.
+    """
+    ports = items(endpoint_slice, "ports")
+    if service_port is None:
+        ports = ports[:1] or [{}]
+    else:
+        ports = [port for port in ports if port_key(port) == port_key(service_port)]
+    return [port.get("port") or 0 for port in ports]

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.emulator.diagnosis.core.objects import external_addresses, label
-from podwire.emulator.diagnosis.core.policies.drops import is_allowed, why_denied
+from podwire.emulator.diagnosis.core.policies.drops import why_denied
+from podwire.emulator.diagnosis.core.policies.evaluation import is_allowed
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.meta import created_at, key_of, pod_ips

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.journey import journey_of, place_of
 from podwire.emulator.diagnosis.core.places import machine_with, place_at, place_with
-from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, end_at, is_allowed
+from podwire.emulator.diagnosis.core.policies.drops import dropped_flow
+from podwire.emulator.diagnosis.core.policies.evaluation import end_at, is_allowed
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.survey import obstacles, why_unreachable
 from podwire.emulator.net.steps import DropOrigin, RuleOwner

@@ -1,4 +1,11 @@
-"""Explains lookups that fail or are slow.
+"""Explains DNS lookups that fail, are slow, or give a wrong address.
 
-``lookups`` examines the pod's resolver (``clients``), cluster DNS (``server``), then the ``names``.
+``lookups`` follows a query from the client to its answer, and asks one module about each stage:
+
+1. ``clients``: do the pod's resolv.conf and hosts file lead to cluster DNS and to the right name?
+2. ``server``: does cluster DNS run, and answer correctly?  If not, ``installation`` looks for the
+   field that differs from the objects with which the cluster was created.
+3. ``names``: does the name exist?  This covers Services, aliases and external names.
+
+For ``podwire diagnose``, each stage also has a function ``check_...`` that needs no lookup.
 """

@@ -1,13 +1,24 @@
-"""Finds the settings of a pod that keep it from resolving the names of Services."""
+"""Finds the settings of a pod that keep it from resolving the names of Services.
+
+A *resolver* is what a node reports of a pod's name resolution: its resolv.conf, the one that the
+kubelet wrote, its C library, and the entries that were added to its hosts file.  Four things can be
+wrong with it:
+
+- ``asks_node``: the pod's dnsPolicy selects the node's name server.
+- ``wrong_server``: its first name server is not cluster DNS.
+- ``wrong_search``: its search domains or options do not expand a name to that of the Service.
+- ``shadowed``: its hosts file gives the name another address.
+"""
 
 from __future__ import annotations
 
 import shlex
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.emulator.diagnosis.core.dns import names, server
+from podwire.emulator.diagnosis.core.dns.installation import compact_json
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
@@ -21,7 +32,7 @@ from podwire.emulator.diagnosis.core.objects import (
 from podwire.emulator.diagnosis.core.selectors import WORKLOADS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.metallb import kinds as metallb
-from podwire.emulator.userland.dns.core.checks import full_name
+from podwire.emulator.userland.dns.core import checks
 from podwire.emulator.userland.dns.core.lookup import candidates
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
@@ -31,192 +42,304 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.dns_review import PodResolver
 
+# These variables override the search domains and the options of resolv.conf.
+_RESOLVER_VARIABLES: Final = frozenset(("LOCALDOMAIN", "RES_OPTIONS"))
+# The option that the kubelet sets by default, as an entry of ``dnsConfig.options``.
+_DEFAULT_NDOTS: Final = {"name": "ndots", "value": "5"}
+
 
 def distinct_resolvers(evidence: Evidence) -> list[PodResolver]:
-    """Return one of each resolver configuration that pods have."""
-    found = (each for node in evidence.nodes.values() for each in node.get("resolvers", ()))
-    return [*{repr({**each, "pods": ()}): each for each in found}.values()]
+    """Return one resolver of each configuration that pods have, on whichever node."""
+    by_configuration = {}
+    for node in evidence.nodes.values():
+        for resolver in node.get("resolvers", ()):
+            configuration = repr({**resolver, "pods": ()})
+            by_configuration[configuration] = resolver
+    return list(by_configuration.values())
 
 
 def resolver_of(pod: Object | None, evidence: Evidence) -> PodResolver | None:
     """Return the resolver of a pod; None if its node has not reported it."""
+    if not pod:
+        return None
     node = evidence.nodes.get(machine_of(dig(pod, "spec", "nodeName") or "", evidence))
-    found = (e for e in items(node, "resolvers") if pod and name_of(pod) in e["pods"])
-    return next((each for each in found if pod and each["namespace"] == namespace_of(pod)), None)
+    resolvers: list[PodResolver] = items(node, "resolvers")
+    for resolver in resolvers:
+        if resolver["namespace"] == namespace_of(pod) and name_of(pod) in resolver["pods"]:
+            return resolver
+    return None
 
 
 def asks(resolver: PodResolver, service: Object) -> bool:
-    """Whether a Service is the first name server of a resolver."""
+    """Return whether a Service is the first name server of a resolver."""
     servers = parse_resolv_conf(resolver["resolv_conf"]).nameservers
     return bool(servers) and servers[0] in items(service, "spec", "clusterIPs")
 
 
-def _about(kind: FindingKind, pod: Object, cause: str, remedy: str) -> Finding:
-    return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
+def _is_edited(resolver: PodResolver | None) -> bool:
+    """Return whether a pod's resolv.conf differs from the one that the kubelet wrote."""
+    return resolver is not None and resolver["resolv_conf"] != resolver["original"]
 
 
-def _policy_of(pod: Object) -> str:
+def _dns_policy(pod: Object) -> str:
     return str(pod["spec"].get("dnsPolicy", "ClusterFirst"))
 
 
-def _with_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
-    """Return the command that changes the workload of a pod, or recreates a pod without one."""
-    for owner in items(pod, "metadata", "ownerReferences"):
-        kind, name = owner["kind"], owner["name"]
-        if kind == "ReplicaSet":
-            kind, name = "Deployment", name.rpartition("-")[0]
-        if kind in WORKLOADS and (workload := evidence.get(kind, name, namespace_of(pod))):
-            patch = server.compact({"spec": {"template": {"spec": spec}}})
-            return str(kubectl("patch", workload, kind.lower(), "--type=merge", "-p", patch))
-    options = "--dry-run=client", "-o", "json", "--type=merge", "-p", server.compact({"spec": spec})
-    return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
-
-
-def _with_source(
-    kind: FindingKind, pod: Object, has: str, evidence: Evidence, options: Object | None = None
-) -> Finding:
-    """Name the setting that gave a pod its resolver; ``options`` would correct its dnsConfig."""
-    resolver, cause = resolver_of(pod, evidence), f"Pod {label(pod)} {has}"
-    if resolver and resolver["resolv_conf"] != resolver["original"]:
-        lines = resolver["original"].splitlines()
-        script = "; ".join(shlex.join(("echo", *each.split())) for each in lines)
-        command = kubectl("exec", pod, "", "--", "sh", "-c", f"({script}) > /etc/resolv.conf")
-        cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
-        return _about(kind, pod, cause, f"Restore the file: {command}")
-    variables = {each["name"] for each in items(pod["spec"]["containers"][0], "env")}
-    if kind == FindingKind.DNS_SEARCH and (found := variables & {"LOCALDOMAIN", "RES_OPTIONS"}):
-        source, remedy = listed(sorted(found)), "Remove that from its environment"
-    elif options is not None:
-        change = _with_spec(pod, {"dnsConfig": {"options": [*options.values()]}}, evidence)
-        source, remedy = "dnsConfig", f"Recreate the pod with other options: {change}"
-    else:
-        source, remedy = "dnsPolicy None and dnsConfig", _with_cluster_dns(pod, evidence)
-    return _about(kind, pod, f"{cause} (set by its {source})", remedy)
-
-
-def _with_cluster_dns(pod: Object, evidence: Evidence) -> str:
-    policy = "ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst"
-    command = _with_spec(pod, {"dnsPolicy": policy}, evidence)
-    return f"Recreate the pod with dnsPolicy {policy}: {command}"
+# The four mistakes
 
 
 def asks_node(pod: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod uses its node's resolver instead of cluster DNS."""
-    policy = _policy_of(pod)
-    is_on_host = policy == "ClusterFirst" and pod["spec"].get("hostNetwork")
-    if policy != "Default" and not is_on_host:
+    policy = _dns_policy(pod)
+    if policy == "Default":
+        setting = "dnsPolicy Default"
+    elif policy == "ClusterFirst" and pod["spec"].get("hostNetwork"):
+        setting = "hostNetwork with dnsPolicy ClusterFirst"
+    else:
         return None
-    cause = f"Pod {label(pod)} has {'hostNetwork with ' if is_on_host else ''}dnsPolicy {policy}"
-    so = "it asks the node's resolver instead of cluster DNS, and that knows no Services"
-    return causing(_about(FindingKind.DNS_POLICY, pod, cause, _with_cluster_dns(pod, evidence)), so)
+    cause = f"Pod {label(pod)} has {setting}"
+    finding = _about_pod(FindingKind.DNS_POLICY, pod, cause, _use_cluster_dns(pod, evidence))
+    consequence = "it asks the node's resolver instead of cluster DNS, and that knows no Services"
+    return causing(finding, consequence)
 
 
 def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Finding | None:
-    """Return a finding if a pod is configured to ask other servers than cluster DNS."""
-    address = dig(server.dns_service(evidence), "spec", "clusterIP")
-    if asks_node(pod, evidence) or address in servers[:1]:
+    """Return a finding if the first of a pod's name ``servers`` is not cluster DNS."""
+    dns_address = dig(server.dns_service(evidence), "spec", "clusterIP")
+    if asks_node(pod, evidence) or dns_address in servers[:1]:
         return None
-    resolver = resolver_of(pod, evidence)
-    is_edited = address and resolver and resolver["resolv_conf"] != resolver["original"]
-    if _policy_of(pod) != "None" and not is_edited:
-        is_gone = servers and server.service_at(servers[0], evidence) is None
-        return server.misplaced_service(evidence, servers[0]) if is_gone else None
-    asked = f"the name server {servers[0]}" if servers else "no name server"
-    has = f"asks {asked}, but cluster DNS is at {address}"
-    return _with_source(FindingKind.DNS_SERVER, pod, has, evidence) if address else None
+
+    is_pods_choice = _dns_policy(pod) == "None"
+    if dns_address and (is_pods_choice or _is_edited(resolver_of(pod, evidence))):
+        first_server = f"the name server {servers[0]}" if servers else "no name server"
+        predicate = f"asks {first_server}, but cluster DNS is at {dns_address}"
+        return _blame_setting(FindingKind.DNS_SERVER, pod, predicate, evidence)
+
+    # The kubelet has chosen this address, so the Service of cluster DNS should have it.
+    if not is_pods_choice and servers and server.service_at(servers[0], evidence) is None:
+        return server.misplaced_service(evidence, servers[0])
+    return None
 
 
 def wrong_search(pod: Object, name: str, full_name: str, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod's resolver does not expand a name to a Service's full name."""
-    if (resolver := resolver_of(pod, evidence)) is None:
+    resolver = resolver_of(pod, evidence)
+    if resolver is None:
         return None
-    config, name = parse_resolv_conf(resolver["resolv_conf"]), name.lower()
-    suffix = full_name.removeprefix(f"{name}.")
-    own = {each["name"]: each for each in items(pod, "spec", "dnsConfig", "options")}
+    name = name.lower()
+    config = parse_resolv_conf(resolver["resolv_conf"])
+    options = {option["name"]: option for option in items(pod, "spec", "dnsConfig", "options")}
+
     if f"{full_name}." in candidates(name, config, resolver["libc"]):
-        if not config.no_aaaa or resolver["libc"] == "musl" or 4 in evidence.versions:
-            return None
-        has = "has the option no-aaaa, so it never asks for IPv6 addresses"
-        options: Object | None = {key: each for key, each in own.items() if key != "no-aaaa"}
-    elif suffix == full_name:
-        kind = FindingKind.DNS_SEARCH if name.endswith(".") else FindingKind.NAME_DOMAIN
-        cause = f"{name} does not exist; the Service's full name is {full_name}"
-        cause += ", and search domains do not apply after a final dot" if name.endswith(".") else ""
-        return _about(kind, pod, cause, f"Use the name {full_name}")
-    elif suffix in config.search:
-        has = f"has ndots:{config.ndots}, so its resolver takes {name} for a full name"
-        options = own | {"ndots": {"name": "ndots", "value": "5"}}
-    else:
-        domains = f"only {listed(config.search)}" if config.search else "no domains"
-        has, options = f"searches {domains}, so it never asks for {full_name}", None
-    return _with_source(FindingKind.DNS_SEARCH, pod, has, evidence, options)
+        # The name is right, but in an IPv6-only cluster, its type must be too.  musl ignores this.
+        if config.no_aaaa and resolver["libc"] != "musl" and 4 not in evidence.versions:
+            options.pop("no-aaaa", None)
+            predicate = "has the option no-aaaa, so it never asks for IPv6 addresses"
+            return _blame_setting(FindingKind.DNS_SEARCH, pod, predicate, evidence, options)
+        return None
+
+    if not full_name.startswith(f"{name}."):
+        return _no_prefix_of_full_name(pod, name, full_name)
+
+    needed_domain = full_name.removeprefix(f"{name}.")
+    if needed_domain in config.search:
+        options["ndots"] = _DEFAULT_NDOTS
+        predicate = f"has ndots:{config.ndots}, so its resolver takes {name} for a full name"
+        return _blame_setting(FindingKind.DNS_SEARCH, pod, predicate, evidence, options)
+
+    domains = f"only {listed(config.search)}" if config.search else "no domains"
+    predicate = f"searches {domains}, so it never asks for {full_name}"
+    return _blame_setting(FindingKind.DNS_SEARCH, pod, predicate, evidence)
+
+
+def _no_prefix_of_full_name(pod: Object, name: str, full_name: str) -> Finding:
+    """Explain a name that no search domain can complete, such as ``web.default.cluster.local``."""
+    kind = FindingKind.NAME_DOMAIN
+    cause = f"{name} does not exist; the Service's full name is {full_name}"
+    if name.endswith("."):
+        kind = FindingKind.DNS_SEARCH
+        cause += ", and search domains do not apply after a final dot"
+    return _about_pod(kind, pod, cause, f"Use the name {full_name}")
 
 
 def is_foreign(addresses: Iterable[str], service: Object, evidence: Evidence) -> bool:
-    """Whether none of the addresses belongs to a Service or its endpoints."""
+    """Return whether none of the addresses belongs to a Service or its endpoints."""
     own = {*items(service, "spec", "clusterIPs"), *external_addresses(service)}
-    for each in map(evidence.of_version, evidence.versions):
-        own |= {end.ip for end in endpoints_of(service, None, each)}
+    for version in evidence.versions:
+        endpoints = endpoints_of(service, None, evidence.of_version(version))
+        own.update(endpoint.ip for endpoint in endpoints)
     return own.isdisjoint(addresses)
 
 
 def shadowed(pod: Object, name: str, service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if an entry that was added to a pod's hosts file hides a Service."""
-    for number, address, entry in items(resolver_of(pod, evidence), "hosts"):
-        if entry != name.lower().rstrip(".") or not is_foreign([address], service, evidence):
+    for line_number, address, hostname in items(resolver_of(pod, evidence), "hosts"):
+        if hostname != name.lower().rstrip(".") or not is_foreign([address], service, evidence):
             continue
-        source, aliases = f"line {number} of its /etc/hosts", items(pod, "spec", "hostAliases")
-        command = str(kubectl("exec", pod, "", "--", "sed", "-i", f"{number}d", "/etc/hosts"))
-        if any(name in items(each, "hostnames") for each in aliases):
-            kept = (
-                {**e, "hostnames": [n for n in items(e, "hostnames") if n != name]} for e in aliases
-            )
-            spec = {"hostAliases": [each for each in kept if each["hostnames"]]}
-            source, command = "its hostAliases", _with_spec(pod, spec, evidence)
+        aliases = items(pod, "spec", "hostAliases")
+        if any(name in items(alias, "hostnames") for alias in aliases):
+            source = "its hostAliases"
+            command = _change_spec(pod, {"hostAliases": _without(name, aliases)}, evidence)
+        else:
+            source = f"line {line_number} of its /etc/hosts"
+            delete_line = ("sed", "-i", f"{line_number}d", "/etc/hosts")
+            command = str(kubectl("exec", pod, "", "--", *delete_line))
         cause = (
             f"In pod {label(pod)}, {name} is {address} because of {source}, "
             f"which hides Service {label(service)}"
         )
-        return _about(FindingKind.HOSTS_SHADOW, pod, cause, f"Remove the entry: {command}")
+        return _about_pod(FindingKind.HOSTS_SHADOW, pod, cause, f"Remove the entry: {command}")
     return None
 
 
-def check_clients(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the resolvers that miss Services."""
-    samples = {namespace_of(each): each for each in evidence.all("Service")}
-    for resolver in distinct_resolvers(evidence):
-        space = resolver["namespace"]
-        if (pod := evidence.get("Pod", resolver["pods"][0], space)) is not None:
-            yield from filter(None, _of_resolver(pod, resolver, samples.get(space), evidence))
+def _without(name: str, host_aliases: list[Object]) -> list[Object]:
+    """Return ``hostAliases`` without a name, and without the entries that have no other one."""
+    kept = []
+    for alias in host_aliases:
+        hostnames = [hostname for hostname in items(alias, "hostnames") if hostname != name]
+        if hostnames:
+            kept.append({**alias, "hostnames": hostnames})
+    return kept
 
 
-def _of_resolver(
-    pod: Object, resolver: PodResolver, sample: Object | None, evidence: Evidence
-) -> Iterator[Finding | None]:
-    """Yield what keeps a pod from resolving Services; as a note if its spec asks for that."""
-    for _, _, name in resolver["hosts"]:
-        meant = names.parse_name(name, namespace_of(pod), evidence)
-        if meant and (service := evidence.get("Service", meant.service, meant.namespace)):
-            yield shadowed(pod, name, service, evidence)
-    if (dns := server.dns_service(evidence)) is None:
-        return
-    is_edited = resolver["resolv_conf"] != resolver["original"]
-    servers = parse_resolv_conf(resolver["resolv_conf"]).nameservers
-    if found := asks_node(pod, evidence):
-        # Agents of nodes and the DNS pods themselves usually do this.
-        is_agent = pod["spec"].get("hostNetwork") and not sample
-        if not is_agent and namespace_of(pod) not in (NAMESPACE, metallb.NAMESPACE):
-            yield replace(found, is_note=True)
-    elif not asks(resolver, dns):
-        owner = servers and server.service_at(servers[0], evidence)
-        if not (servers and server.may_serve(servers[0], evidence)):
-            yield wrong_server(pod, servers, evidence)
-        elif not owner and (found := wrong_server(pod, servers, evidence)):
-            yield replace(found, is_note=not is_edited)
+# Findings and remedies
+
+
+def _about_pod(kind: FindingKind, pod: Object, cause: str, remedy: str) -> Finding:
+    return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
+
+
+def _blame_setting(
+    kind: FindingKind,
+    pod: Object,
+    predicate: str,
+    evidence: Evidence,
+    correct_options: Object | None = None,
+) -> Finding:
+    """Return a finding that names the file, variable or field that gave a pod its resolver.
+
+    ``predicate`` continues "Pod NAME".  If the mistake is in an option, ``correct_options`` has the
+    entries that ``dnsConfig.options`` should have, by their names.
+    """
+    cause = f"Pod {label(pod)} {predicate}"
+    resolver = resolver_of(pod, evidence)
+    if resolver and _is_edited(resolver):
+        cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
+        command = _write_resolv_conf(pod, resolver["original"])
+        return _about_pod(kind, pod, cause, f"Restore the file: {command}")
+
+    environment = items(pod["spec"]["containers"][0], "env")
+    variables = _RESOLVER_VARIABLES.intersection(variable["name"] for variable in environment)
+    if kind == FindingKind.DNS_SEARCH and variables:
+        source = listed(sorted(variables))
+        remedy = "Remove that from its environment"
+    elif correct_options is not None:
+        source = "dnsConfig"
+        spec = {"dnsConfig": {"options": list(correct_options.values())}}
+        remedy = f"Recreate the pod with other options: {_change_spec(pod, spec, evidence)}"
     else:
-        name, space = name_of(sample or dns), namespace_of(sample or dns)
-        for each in (name, f"{name}.{space}") if sample else (f"{name}.{space}",):
-            if found := wrong_search(pod, each, full_name(name, space), evidence):
-                is_chosen = _policy_of(pod) == "None" or each != name
-                yield replace(found, is_note=is_chosen and not is_edited)
-                return
+        source = "dnsPolicy None and dnsConfig"
+        remedy = _use_cluster_dns(pod, evidence)
+    return _about_pod(kind, pod, f"{cause} (set by its {source})", remedy)
+
+
+def _write_resolv_conf(pod: Object, text: str) -> str:
+    """Return the command, on one line, that replaces the resolv.conf of a pod."""
+    echoes = [shlex.join(("echo", *line.split())) for line in text.splitlines()]
+    script = f"({'; '.join(echoes)}) > /etc/resolv.conf"
+    return str(kubectl("exec", pod, "", "--", "sh", "-c", script))
+
+
+def _use_cluster_dns(pod: Object, evidence: Evidence) -> str:
+    """Return the remedy that gives a pod the dnsPolicy for cluster DNS."""
+    policy = "ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst"
+    command = _change_spec(pod, {"dnsPolicy": policy}, evidence)
+    return f"Recreate the pod with dnsPolicy {policy}: {command}"
+
+
+def _change_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
+    """Return the command that merges fields into the spec of a pod, or of its workload's pods."""
+    for owner in items(pod, "metadata", "ownerReferences"):
+        kind, name = owner["kind"], owner["name"]
+        if kind == "ReplicaSet":
+            # Its name is that of the Deployment, followed by a hash.
+            kind, name = "Deployment", name.rpartition("-")[0]
+        if kind in WORKLOADS and (workload := evidence.get(kind, name, namespace_of(pod))):
+            patch = compact_json({"spec": {"template": {"spec": spec}}})
+            return str(kubectl("patch", workload, kind.lower(), "--type=merge", "-p", patch))
+    # These fields of a pod are immutable, so the pod is replaced with a patched copy.
+    patch = compact_json({"spec": spec})
+    options = ("--dry-run=client", "-o", "json", "--type=merge", "-p", patch)
+    return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
+
+
+# The checks of ``podwire diagnose``
+
+
+def check_clients(evidence: Evidence) -> Iterator[Finding]:
+    """Yield what keeps pods from resolving Services, for one pod with each distinct resolver.
+
+    If a pod's spec asks for the unusual setting, the finding is only a note.
+    """
+    dns_service = server.dns_service(evidence)
+    # One Service of each namespace, whose names the pods of that namespace should resolve.
+    sample_services = {namespace_of(service): service for service in evidence.all("Service")}
+    for resolver in distinct_resolvers(evidence):
+        pod = evidence.get("Pod", resolver["pods"][0], resolver["namespace"])
+        if pod is None:
+            continue
+        yield from _check_hosts(pod, resolver, evidence)
+        if dns_service is None:
+            continue
+        sample = sample_services.get(resolver["namespace"])
+        if finding := _check_resolv_conf(pod, resolver, dns_service, sample, evidence):
+            yield finding
+
+
+def _check_hosts(pod: Object, resolver: PodResolver, evidence: Evidence) -> Iterator[Finding]:
+    """Yield the entries of a pod's hosts file that hide a Service."""
+    for _line_number, _address, hostname in resolver["hosts"]:
+        name = names.parse_name(hostname, namespace_of(pod), evidence)
+        service = name.find(evidence) if name else None
+        if service and (finding := shadowed(pod, hostname, service, evidence)):
+            yield finding
+
+
+def _check_resolv_conf(
+    pod: Object,
+    resolver: PodResolver,
+    dns_service: Object,
+    sample: Object | None,
+    evidence: Evidence,
+) -> Finding | None:
+    """Check a pod's name server and search domains; ``sample`` is a Service of its namespace."""
+    if finding := asks_node(pod, evidence):
+        # This is normal for agents of nodes, and for the system's pods, such as the DNS pods.
+        is_node_agent = pod["spec"].get("hostNetwork") and not sample
+        if is_node_agent or namespace_of(pod) in (NAMESPACE, metallb.NAMESPACE):
+            return None
+        return replace(finding, is_note=True)
+    if not asks(resolver, dns_service):
+        return _check_other_server(pod, resolver, evidence)
+
+    service = sample or dns_service
+    short_name, namespace = name_of(service), namespace_of(service)
+    full_name = checks.full_name(short_name, namespace)
+    if sample and (finding := wrong_search(pod, short_name, full_name, evidence)):
+        return replace(finding, is_note=_dns_policy(pod) == "None" and not _is_edited(resolver))
+    if finding := wrong_search(pod, f"{short_name}.{namespace}", full_name, evidence):
+        # Pods often lower ndots on purpose, to resolve external names faster.
+        return replace(finding, is_note=not _is_edited(resolver))
+    return None
+
+
+def _check_other_server(pod: Object, resolver: PodResolver, evidence: Evidence) -> Finding | None:
+    """Check a pod whose first name server is not cluster DNS."""
+    servers = parse_resolv_conf(resolver["resolv_conf"]).nameservers
+    finding = wrong_server(pod, servers, evidence)
+    if finding is None or not servers or not server.may_serve(servers[0], evidence):
+        return finding
+    if server.service_at(servers[0], evidence):
+        # The user runs another DNS Service.
+        return None
+    return replace(finding, is_note=not _is_edited(resolver))

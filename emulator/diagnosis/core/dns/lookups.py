@@ -1,4 +1,9 @@
-"""Explains a lookup that failed, was slow, or gave the wrong address."""
+"""Explains the lookup of a trace if it failed, was slow, or gave the wrong address.
+
+A DNS query is a packet too, so a firewall, a policy or a broken link can lose it.  The layers that
+explain lost packets are above this one, and ``causes`` passes them in as the function ``explain``.
+This module calls it with a made-up attempt that has the query as its only connection.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +34,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.diagnosis.core.attempt import Exchange, Lookup
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.dns_review import DnsAnswer
 
     Explainer = Callable[[Attempt, Evidence], Finding | None]
 
-# A lookup is slow if it takes this long, and much longer than the connection's round trip.
+# A lookup is slow if it takes this long, and as long as this many round trips of the connection.
 SLOW_S: Final = 0.5
 SLOW_ROUND_TRIPS: Final = 20
 
@@ -42,148 +48,225 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
     """Return the cause of a problem with the lookup; ``explain`` finds that of a lost packet."""
     lookup = attempt.lookup
     if lookup is None:
-        return _of_direct_query(attempt, evidence)
-    case = _Case(attempt, lookup, evidence, explain)
-    probes = tuple(each for each in attempt.exchanges if each.purpose != "lookup")
-    has_failed = any(each.failed for each in probes)
+        return _explain_direct_query(attempt, evidence)
+    case = _LookupCase(attempt, lookup, evidence, explain)
+    probes = tuple(exchange for exchange in attempt.exchanges if exchange.purpose != "lookup")
+    has_failed_probe = any(probe.failed for probe in probes)
+
     if not lookup.error:
-        found = server.why_wrong(attempt.dns_reviews, evidence) or case.wrong_address(has_failed)
-        return found if found or has_failed or attempt.lost else case.slowness()
-    found = case.failure() or case.unknown()
-    if has_failed and lookup.error in UNANSWERED:
-        # The Service's address was tried too.  What breaks both is best shown by the connection.
-        other = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
-        if other is not None and _is_root(other, found, attempt.client.pod):
-            return with_effect(other, f"{lookup.name} does not resolve")
-    return found
+        if finding := server.why_wrong(attempt.dns_reviews, evidence):
+            return finding
+        if finding := case.why_wrong_address(has_failed_probe=has_failed_probe):
+            return finding
+        # A failed or lossy connection matters more than a slow lookup, and may cause it.
+        if has_failed_probe or attempt.lost:
+            return None
+        return case.why_slow()
+
+    of_lookup = case.why_failed() or case.unknown_cause()
+    if has_failed_probe and lookup.error in UNANSWERED:
+        # The trace has also tried the Service's address.  What breaks both the lookup and the
+        # connection is best shown by the connection.
+        of_connection = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
+        if of_connection and _also_explains(of_connection, of_lookup, attempt.client.pod):
+            return with_effect(of_connection, f"{lookup.name} does not resolve")
+    return of_lookup
 
 
-def _of_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain a probe that is sent to cluster DNS itself, unless it is lost on the way."""
-    steps = [step for each in attempt.exchanges for step in each.steps]
-    if any(each.get("origin") == DropOrigin.DNS_FAULT for each in steps):
-        return server.not_responding()
+def _explain_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain a trace whose target is cluster DNS itself, unless the network lost its probe."""
+    for exchange in attempt.exchanges:
+        if any(step.get("origin") == DropOrigin.DNS_FAULT for step in exchange.steps):
+            return server.not_responding()
     service = server.dns_service(evidence)
-    own = {(each, server.PORT, "udp") for each in items(service, "spec", "clusterIPs")}
-    probes = [each for each in attempt.exchanges if (each.address, each.port, each.protocol) in own]
-    if service is None or not probes:
+    queries = [exchange for exchange in attempt.exchanges if _is_query_to(service, exchange)]
+    if service is None or not queries:
         return None
-    reviews = evidence.dns_reviews if all(arrival(each.steps) for each in probes) else {}
-    return server.why_down(service, evidence) or server.why_wrong(reviews, evidence)
+    if finding := server.why_down(service, evidence):
+        return finding
+    if all(arrival(query.steps) for query in queries):
+        return server.why_wrong(evidence.dns_reviews, evidence)
+    return None
 
 
-def _is_root(of_connection: Finding, of_lookup: Finding, client: str) -> bool:
-    """Whether the connection's cause also explains the lookup, at which the client stops."""
-    about = of_connection.subject
-    is_of_server = about.kind == "Pod" and about.name != client and about != of_lookup.subject
-    if is_of_server and of_lookup.depth is not Depth.UNKNOWN:
+def _is_query_to(service: Object | None, exchange: Exchange) -> bool:
+    is_query = exchange.port == server.PORT and exchange.protocol == "udp"
+    return is_query and exchange.address in items(service, "spec", "clusterIPs")
+
+
+def _also_explains(of_connection: Finding, of_lookup: Finding, client_pod: str) -> bool:
+    """Return whether the cause of a failed connection also explains the failed lookup."""
+    if of_connection.depth is Depth.UNKNOWN:
         return False
-    return of_connection.depth <= of_lookup.depth and of_connection.depth is not Depth.UNKNOWN
+    if of_lookup.depth is Depth.UNKNOWN:
+        return True
+    about = of_connection.subject
+    if about.kind == "Pod" and about.name != client_pod and about != of_lookup.subject:
+        # A problem of the server's pod is a second fault.  A real client stops at the lookup.
+        return False
+    return of_connection.depth <= of_lookup.depth
 
 
-class _Case:
+class _LookupCase:
     """One lookup, with the pod that made it and the Service that it probably meant."""
 
     def __init__(
         self, attempt: Attempt, lookup: Lookup, evidence: Evidence, explain: Explainer
     ) -> None:
-        self._attempt, self._lookup, self._evidence = attempt, lookup, evidence
-        self._explain, self._about, client = explain, Subject("Name", lookup.name), attempt.client
+        self._attempt = attempt
+        self._lookup = lookup
+        self._evidence = evidence
+        self._explain = explain
+        client = attempt.client
+        # None if the client is a machine.
         self._pod = evidence.get("Pod", client.pod, client.namespace)
-        name = self._name = names.parse_name(lookup.name, client.namespace, evidence)
-        self._service = evidence.get("Service", name.service, name.namespace) if name else None
-        self._server = server.service_at(lookup.servers[0], evidence) if lookup.servers else None
-        self._query = next(iter(attempt.made_for("lookup")), None)
-        answers = (each["answer"] for each in attempt.dns_reviews.values())
-        self._answer = next(filter(None, answers), None)
+        # The name is None if it is external, and the Service also if it does not exist.
+        self._name = names.parse_name(lookup.name, client.namespace, evidence)
+        self._service = self._name.find(evidence) if self._name else None
+        # The Service that has the address of the client's first name server, if there is one.
+        self._dns_service = None
+        if lookup.servers:
+            self._dns_service = server.service_at(lookup.servers[0], evidence)
+        # The traced query, if there is one.
+        queries = attempt.made_for("lookup")
+        self._query = queries[0] if queries else None
 
-    def failure(self) -> Finding | None:
+    def why_failed(self) -> Finding | None:
         """Return the reason why the name does not resolve."""
-        lookup, evidence = self._lookup, self._evidence
-        if evidence.api_error:
-            return self._lost_query()
-        found = self._resolver_problem() if lookup.source == "dns" else None
-        is_misnamed = self._name is not None and self._service is None
-        if found is not None and not (is_misnamed and found.kind in TRANSIENT):
-            return found
-        # If the server answers other queries, it is waiting for its upstream.
-        is_lost = self._query is not None and self._query.failed and not self._is_unanswered()
-        if lookup.error in UNANSWERED and is_lost:
+        if self._evidence.api_error:
+            # Without the API's objects, only the path of the query can be examined.
+            return self._why_query_lost()
+
+        if self._lookup.source == "dns" and (finding := self._why_no_server_answers()):
+            # A wrong name would still fail after the DNS pods have started.
+            is_name_wrong = self._name is not None and self._service is None
+            if not (is_name_wrong and finding.kind in TRANSIENT):
+                return finding
+
+        is_query_lost = self._query and self._query.failed and not self._is_server_waiting()
+        if self._lookup.error in UNANSWERED and is_query_lost:
+            # No server has seen the name, so the name is not to blame.
             return None
+        return self._why_name_fails()
+
+    def _why_no_server_answers(self) -> Finding | None:
+        """Return the reason why the queries reach no working server that knows Services."""
+        evidence = self._evidence
+        if finding := self._why_other_server_is_asked():
+            return finding
+        if self._dns_service and (finding := server.why_down(self._dns_service, evidence)):
+            return finding
+        if finding := server.why_wrong(self._attempt.dns_reviews, evidence):
+            return finding
+        if self._lookup.error in UNANSWERED:
+            return self._why_query_lost()
+        return None
+
+    def _why_other_server_is_asked(self) -> Finding | None:
+        """Return a finding if the pod's choice of a name server explains the failure."""
+        pod, servers, evidence = self._pod, self._lookup.servers, self._evidence
+        if pod is None:
+            return None
+        if self._service and (finding := clients.asks_node(pod, evidence)):
+            return finding
+        if self._lookup.error in UNANSWERED:
+            # Silence is the choice's fault only if there is no server at that address.
+            is_wrong = not servers or not server.may_serve(servers[0], evidence)
+        else:
+            # So is an error if the Service exists, and the server is not one of the cluster.
+            is_wrong = self._service is not None and self._dns_service is None
+        return clients.wrong_server(pod, servers, evidence) if is_wrong else None
+
+    def _why_name_fails(self) -> Finding | None:
+        """Return the reason why a working server has no address for the name."""
+        lookup, evidence = self._lookup, self._evidence
+        answer = self._predicted_answer()
         if self._name is None:
-            return names.why_not_external(lookup, self._answer, evidence)
+            return names.why_not_external(lookup, answer, evidence)
         if self._service is None:
             return names.why_no_service(self._name, evidence)
-        return self._wrong_search() or names.why_no_records(
-            self._name, self._service, lookup, self._answer, evidence
-        )
+        if finding := self._wrong_search():
+            return finding
+        return names.why_no_records(self._name, self._service, lookup, answer, evidence)
+
+    def _predicted_answer(self) -> DnsAnswer | None:
+        """Return what the first running DNS pod would answer to the query."""
+        for review in self._attempt.dns_reviews.values():
+            if review["answer"]:
+                return review["answer"]
+        return None
 
     def _wrong_search(self) -> Finding | None:
+        """Return a finding if the pod's resolver never asks for the Service's full name."""
         if self._pod is None or self._name is None:
             return None
-        meant = full_name(self._name.service, self._name.namespace, self._name.host)
-        return clients.wrong_search(self._pod, self._lookup.name, meant, self._evidence)
+        wanted = full_name(self._name.service, self._name.namespace, self._name.host)
+        return clients.wrong_search(self._pod, self._lookup.name, wanted, self._evidence)
 
-    def _resolver_problem(self) -> Finding | None:
-        """Return the reason why the queries reach no server that knows Services."""
-        lookup, evidence, pod = self._lookup, self._evidence, self._pod
-        is_silent = lookup.error in UNANSWERED
-        if pod is not None:
-            if self._service is not None and (found := clients.asks_node(pod, evidence)):
-                return found
-            is_vacant = not lookup.servers or not server.may_serve(lookup.servers[0], evidence)
-            is_wrong = is_vacant if is_silent else self._service is not None and not self._server
-            if is_wrong and (found := clients.wrong_server(pod, lookup.servers, evidence)):
-                return found
-        if self._server is not None and (found := server.why_down(self._server, evidence)):
-            return found
-        found = server.why_wrong(self._attempt.dns_reviews, evidence)
-        return found or (self._lost_query() if is_silent else None)
-
-    def _is_unanswered(self) -> bool:
-        """Whether a query reached the server, which may be waiting for its upstream."""
+    def _is_server_waiting(self) -> bool:
+        """Return whether the server got the query and sent nothing, as if awaiting its upstream."""
         steps = self._query.steps if self._query else ()
-        is_one_way = all(e["direction"] == "request" and e["event"] != "drop" for e in steps)
-        return is_one_way and arrival(steps) is not None
+        if any(step["direction"] != "request" or step["event"] == "drop" for step in steps):
+            return False
+        return arrival(steps) is not None
 
-    def _lost_query(self) -> Finding | None:
+    def _why_query_lost(self) -> Finding | None:
+        """Return the reason why the network lost the query or its response."""
         query = self._query
-        if query is None or query.result == "ok" or self._is_unanswered():
+        if query is None or query.result == "ok" or self._is_server_waiting():
             return None
-        # Unlike other datagrams, a query that is not answered has failed.
-        found = self._explain_as_packet(query if query.failed else replace(query, result="timeout"))
-        if found is None or found.kind in (FindingKind.POLICY_DNS, FindingKind.DNS_DOWN):
-            return found
-        effect = f"the DNS queries of {self._attempt.client.label} are lost"
-        cause = f"{effect[0].upper()}{effect[1:]}: {found.cause}"
-        return with_effect(replace(found, cause=cause), effect)
+        if not query.failed:
+            # Unlike other datagrams, a query that is not answered has failed.
+            query = replace(query, result="timeout")
+        finding = self._explain_as_packet(query)
+        if finding is None or finding.kind in (FindingKind.POLICY_DNS, FindingKind.DNS_DOWN):
+            # These causes already mention DNS.
+            return finding
+        loss = f"DNS queries of {self._attempt.client.label} are lost"
+        return with_effect(replace(finding, cause=f"The {loss}: {finding.cause}"), f"the {loss}")
 
     def _explain_as_packet(self, query: Exchange) -> Finding | None:
-        target = Destination(query.address, query.address, query.port, query.protocol)
-        attempt = Attempt(self._attempt.client, target, None, (replace(query, purpose="connect"),))
-        found = self._explain(attempt, self._evidence)
-        return found if found and found.depth is not Depth.UNKNOWN else None
+        """Return the cause that a trace to the name server would find, if it knows one."""
+        target = Destination(
+            label=query.address, host=query.address, port=query.port, protocol=query.protocol
+        )
+        connection = replace(query, purpose="connect")
+        attempt = Attempt(self._attempt.client, target, exchanges=(connection,))
+        finding = self._explain(attempt, self._evidence)
+        if finding is None or finding.depth is Depth.UNKNOWN:
+            return None
+        return finding
 
-    def unknown(self) -> Finding:
+    def unknown_cause(self) -> Finding:
         """Describe a failure whose cause is not known."""
-        lookup, steps = self._lookup, self._query.steps if self._query else ()
+        lookup = self._lookup
         servers = listed(lookup.servers) or "no name server"
         cause = f"The cause is unknown: asking {servers} for {lookup.name} ends with {lookup.error}"
-        if lookup.error in UNANSWERED and steps:
-            cause += f"; last seen on {steps[-1]['node']}: {quoted(steps[-1]['detail'])}"
+        if lookup.error in UNANSWERED and self._query and self._query.steps:
+            last_step = self._query.steps[-1]
+            cause += f"; last seen on {last_step['node']}: {quoted(last_step['detail'])}"
         remedy = f"Read the log of CoreDNS: kubectl -n {NAMESPACE} logs -l k8s-app=kube-dns"
-        return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, self._about)
+        about = Subject("Name", lookup.name)
+        return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
 
-    def wrong_address(self, has_failed: bool) -> Finding | None:
+    def why_wrong_address(self, *, has_failed_probe: bool) -> Finding | None:
         """Return a finding if the pod's own settings lead the name away from its Service."""
         pod, service, lookup = self._pod, self._service, self._lookup
         if not (pod and service and clients.is_foreign(lookup.addresses, service, self._evidence)):
             return None
+        # An alias is meant to lead to a foreign address.
+        if lookup.source == "dns" and not lookup.aliases:
+            return self._wrong_search()
         if lookup.source != "hosts":
-            return self._wrong_search() if lookup.source == "dns" and not lookup.aliases else None
-        found = clients.shadowed(pod, lookup.name, service, self._evidence)
-        if found or not has_failed or lookup.name != (pod["spec"].get("hostname") or name_of(pod)):
-            return found
+            return None
+        if finding := clients.shadowed(pod, lookup.name, service, self._evidence):
+            return finding
+
+        # The kubelet also puts the pod's own name into the file.  If the pod could connect to
+        # itself, that may be what it wanted.
+        hostname = pod["spec"].get("hostname") or name_of(pod)
+        if not has_failed_probe or lookup.name != hostname:
+            return None
         cause = (
             f"In pod {label(pod)}, {lookup.name} is {listed(lookup.addresses)} because that is "
             f"its hostname, which hides Service {label(service)}"
@@ -191,24 +274,36 @@ class _Case:
         remedy = f"Use the name {name_of(service)}.{namespace_of(service)}"
         return Finding(FindingKind.HOSTS_SHADOW, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
 
-    def slowness(self) -> Finding | None:
-        """Return the reason why the lookup took much longer than the connection."""
-        lookup, query, probes = self._lookup, self._query, self._attempt.made_for("connect")
-        round_trip_s = max((each.round_trip_s or 0.0 for each in probes), default=0.0)
+    def why_slow(self) -> Finding | None:
+        """Return a finding if the lookup took much longer than the connection."""
+        lookup = self._lookup
+        round_trips = [probe.round_trip_s or 0.0 for probe in self._attempt.made_for("connect")]
+        round_trip_s = max(round_trips, default=0.0)
         if lookup.duration_s < max(SLOW_S, SLOW_ROUND_TRIPS * round_trip_s):
             return None
-        took = (
+        symptom = (
             f"The lookup of {lookup.name} takes {duration(lookup.duration_s)}, the connection only "
             f"{duration(round_trip_s)}"
         )
-        found = server.injected_fault(self._evidence) if self._server else None
-        if found is None and self._pod and not server.may_serve(lookup.servers[0], self._evidence):
-            found = clients.wrong_server(self._pod, lookup.servers, self._evidence)
-        found = found or self._lost_query()
-        if found is None and query and (query.round_trip_s or 0.0) >= SLOW_S:
-            found = self._explain_as_packet(query)
-        if found is None:
-            cause = f"{took}: DNS queries or their responses are lost or late"
-            remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
-            return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, self._about)
-        return replace(found, cause=f"{took}. {found.cause}")
+        if finding := self._cause_of_delay():
+            return replace(finding, cause=f"{symptom}. {finding.cause}")
+        cause = f"{symptom}: DNS queries or their responses are lost or late"
+        remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
+        about = Subject("Name", lookup.name)
+        return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, about)
+
+    def _cause_of_delay(self) -> Finding | None:
+        """Return what delays a lookup: a fault, a dead first server, or the path of the query."""
+        pod, servers, query = self._pod, self._lookup.servers, self._query
+        if self._dns_service and (finding := server.injected_fault(self._evidence)):
+            return finding
+        # The resolver tries its second server only after the first one has timed out.
+        if pod and not server.may_serve(servers[0], self._evidence):
+            finding = clients.wrong_server(pod, servers, self._evidence)
+            if finding is not None:
+                return finding
+        if finding := self._why_query_lost():
+            return finding
+        if query and (query.round_trip_s or 0.0) >= SLOW_S:
+            return self._explain_as_packet(query)
+        return None

@@ -1,4 +1,8 @@
-"""Explains why a name that reached a working name server does not resolve."""
+"""Explains why a name that reached a working name server does not resolve.
+
+The name may stand for a Service that does not exist, for one without an address, for an alias
+(an ExternalName Service) whose target does not resolve, or for a host outside the cluster.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
+    is_endpoint_ready,
     kubectl,
     label,
     listed,
@@ -24,7 +29,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
 from podwire.emulator.userland.dns.core.plugins.kubernetes import MAX_ALIASES
 
@@ -44,59 +49,123 @@ class ServiceName(NamedTuple):
     host: str = ""
     domain: str = ""
 
+    def find(self, evidence: Evidence) -> Object | None:
+        """Return the Service with this name, or None if it does not exist."""
+        return evidence.get("Service", self.service, self.namespace)
+
 
 def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | None:
-    """Return the Service that a name seems to mean in a namespace; None for an external name."""
-    parts, domain = name.lower().rstrip(".").split("."), ""
-    is_certain = "svc" in parts[1:]
-    if is_certain:
-        at = parts.index("svc", 1)
-        parts, domain = parts[:at], ".".join(parts[at + 1 :])
-    elif name.lower().rstrip(".").endswith(f".{DOMAIN}"):
-        parts, is_certain = parts[:-2], True
-    namespaces = [name_of(each) for each in evidence.all("Namespace")]
-    match parts:
-        case [service]:
-            return ServiceName(service, namespace, "", domain)
-        case [host, service] if (
-            not is_certain
-            and service not in namespaces
-            and evidence.get("Service", service, namespace)
-        ):
-            return ServiceName(service, namespace, host, domain)
-        case [service, space] if (
-            is_certain
-            or space in namespaces
-            or evidence.get("Service", service, similar(space, namespaces))
-        ):
-            return ServiceName(service, space, "", domain)
-        case [host, service, space] if is_certain or space in namespaces:
-            return ServiceName(service, space, host, domain)
+    """Return the Service that a name seems to mean in a namespace; None for an external name.
+
+    A name with ``svc`` or the cluster's domain is certainly internal.  Others are ambiguous:
+    ``web.shop`` can be the Service web in the namespace shop, the host web of the Service shop, or
+    an external name.  The existing namespaces and Services decide.
+    """
+    name = name.lower().rstrip(".")
+    labels = name.split(".")
+    if "svc" in labels[1:]:
+        svc_index = labels.index("svc", 1)
+        domain = ".".join(labels[svc_index + 1 :])
+        return _from_labels(labels[:svc_index], namespace, domain)
+    if name.endswith(f".{DOMAIN}"):
+        # The user has forgotten ``svc``.
+        return _from_labels(name.removesuffix(f".{DOMAIN}").split("."), namespace)
+
+    namespaces = list(map(name_of, evidence.all("Namespace")))
+    if len(labels) == 1 or labels[-1] in namespaces:
+        return _from_labels(labels, namespace)
+    if len(labels) == 2:
+        first, second = labels
+        if evidence.get("Service", second, namespace):
+            return ServiceName(service=second, namespace=namespace, host=first)
+        if evidence.get("Service", first, similar(second, namespaces)):
+            # The namespace is misspelled.
+            return ServiceName(service=first, namespace=second)
     return None
 
 
+def _from_labels(labels: list[str], own_namespace: str, domain: str = "") -> ServiceName | None:
+    """Read the labels of ``[HOST.]SERVICE[.NAMESPACE]``; a host requires the namespace."""
+    match labels:
+        case [service]:
+            return ServiceName(service, own_namespace, domain=domain)
+        case [service, namespace]:
+            return ServiceName(service, namespace, domain=domain)
+        case [host, service, namespace]:
+            return ServiceName(service, namespace, host, domain)
+    return None
+
+
+class _Hint(NamedTuple):
+    """What a user probably meant by the name of a Service that does not exist."""
+
+    kind: FindingKind
+    clause: str
+    remedy: str
+
+
 def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
-    """Name what was probably meant by the name of a Service that does not exist."""
-    wanted, own = name.service, name.namespace
-    kind, hint = FindingKind.NAME_UNKNOWN, ""
-    remedy = "Create it, or use a name from: kubectl get services -A"
-    kinds = [each for each in ("Deployment", "Pod") if evidence.get(each, wanted, own)]
-    near = similar_service(wanted, own, evidence)
-    far = "" if near or kinds else similar_service(wanted, ANY_NAMESPACE, evidence)
-    others = {*map(namespace_of, services_named(far, evidence))} - {NAMESPACE}
-    if spaces := [*map(namespace_of, services_named(wanted, evidence))]:
-        kind, hint = FindingKind.NAME_NAMESPACE, f"; {wanted} is in namespace {listed(spaces)}"
-        remedy = f"Use the name {wanted}.{similar(own, spaces) or spaces[0]}"
-    elif near or others:
-        kind, space = FindingKind.NAME_MISSPELLED, min(others, default=own)
-        hint = f"; there is {near or far}" + (f" in namespace {space}" if far else "")
-        remedy = f"Use the name {near or far}.{space}"
-    elif kinds and (obj := evidence.get(kinds[0], wanted, own)):
-        kind = FindingKind.NAME_NOT_A_SERVICE
-        hint = f"; {wanted} is a {kinds[0]}, which has no DNS name without a Service"
-        remedy = f"Create a Service: {kubectl('expose', obj, kinds[0].lower(), '--port=PORT')}"
-    cause = f"There is no Service {wanted} in namespace {own}{hint}"
-    return Finding(kind, Depth.SERVICE, cause, remedy, Subject("Service", wanted, own))
+    """Explain the name of a Service that does not exist, with what was probably meant."""
+    cause = f"There is no Service {name.service} in namespace {name.namespace}"
+    about = Subject("Service", name.service, name.namespace)
+    hint = (
+        _in_other_namespace(name, evidence)
+        or _misspelled(name, evidence)
+        or _not_a_service(name, evidence)
+        or _misspelled_in_other_namespace(name, evidence)
+    )
+    if hint is None:
+        remedy = "Create it, or use a name from: kubectl get services -A"
+        return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
+    return Finding(hint.kind, Depth.SERVICE, f"{cause}; {hint.clause}", hint.remedy, about)
+
+
+def _in_other_namespace(name: ServiceName, evidence: Evidence) -> _Hint | None:
+    namespaces = list(map(namespace_of, services_named(name.service, evidence)))
+    if not namespaces:
+        return None
+    likeliest = similar(name.namespace, namespaces) or namespaces[0]
+    return _Hint(
+        FindingKind.NAME_NAMESPACE,
+        f"{name.service} is in namespace {listed(namespaces)}",
+        f"Use the name {name.service}.{likeliest}",
+    )
+
+
+def _misspelled(name: ServiceName, evidence: Evidence) -> _Hint | None:
+    correct = similar_service(name.service, name.namespace, evidence)
+    if not correct:
+        return None
+    return _Hint(
+        FindingKind.NAME_MISSPELLED,
+        f"there is {correct}",
+        f"Use the name {correct}.{name.namespace}",
+    )
+
+
+def _not_a_service(name: ServiceName, evidence: Evidence) -> _Hint | None:
+    for kind in ("Deployment", "Pod"):
+        if obj := evidence.get(kind, name.service, name.namespace):
+            return _Hint(
+                FindingKind.NAME_NOT_A_SERVICE,
+                f"{name.service} is a {kind}, which has no DNS name without a Service",
+                f"Create a Service: {kubectl('expose', obj, kind.lower(), '--port=PORT')}",
+            )
+    return None
+
+
+def _misspelled_in_other_namespace(name: ServiceName, evidence: Evidence) -> _Hint | None:
+    correct = similar_service(name.service, ANY_NAMESPACE, evidence)
+    # With two mistakes at once, a Service of the system is too unlikely to be meant.
+    namespaces = set(map(namespace_of, services_named(correct, evidence))) - {NAMESPACE}
+    if not namespaces:
+        return None
+    namespace = min(namespaces)
+    return _Hint(
+        FindingKind.NAME_MISSPELLED,
+        f"there is {correct} in namespace {namespace}",
+        f"Use the name {correct}.{namespace}",
+    )
 
 
 def why_no_records(
@@ -104,99 +173,145 @@ def why_no_records(
 ) -> Finding | None:
     """Return the reason why an existing Service has no address under a name."""
     if service["spec"].get("type") == "ExternalName":
-        target = service["spec"]["externalName"]
-        meant = parse_name(target, name.namespace, evidence)
-        behind = meant and evidence.get("Service", meant.service, meant.namespace)
-        outside = why_not_external(replace(lookup, name=target), answer, evidence)
-        found = why_no_endpoints(behind, evidence) if behind else outside
-        edit = f"; or correct its externalName: {show(service, 'service')}"
-        reason = (found.cause, found.remedy + edit) if found else ("it has no address",)
-        return _broken_alias(service, evidence) or _alias(service, *reason)
-    if (is_headless(service) or name.host) and (found := why_no_endpoints(service, evidence)):
-        why = f"{lookup.name} has no address, as a headless Service's name stands for its endpoints"
-        return replace(found, cause=f"{found.cause}. {why}")
-    ends = (each for piece in slices_of(service, evidence) for each in items(piece, "endpoints"))
-    ready = (each for each in ends if dig(each, "conditions", "ready") is not False)
-    hosts = [each["hostname"] for each in ready if "hostname" in each]
-    if name.host and name.host not in hosts:
-        cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
-        cause += f"; it has {listed(hosts)}" if hosts else ""
-        remedy = f"Use a ready pod that has hostname {name.host} and subdomain {name.service}"
-        return about_service(FindingKind.NAME_NO_HOST, service, cause, remedy)
-    return None
+        broken = _broken_alias(service, evidence)
+        return broken or _why_target_fails(name, service, lookup, answer, evidence)
+
+    stands_for_endpoints = is_headless(service) or name.host
+    if stands_for_endpoints and (finding := why_no_endpoints(service, evidence)):
+        cause = (
+            f"{finding.cause}. {lookup.name} has no address, as a headless Service's name stands "
+            "for its endpoints"
+        )
+        return replace(finding, cause=cause)
+
+    hostnames = _ready_hostnames(service, evidence)
+    if not name.host or name.host in hostnames:
+        return None
+    cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
+    if hostnames:
+        cause += f"; it has {listed(hostnames)}"
+    remedy = f"Use a ready pod that has hostname {name.host} and subdomain {name.service}"
+    return about_service(FindingKind.NAME_NO_HOST, service, cause, remedy)
 
 
-def _alias(service: Object, why: str, remedy: str = "") -> Finding:
-    target = service["spec"]["externalName"]
-    cause = f"Service {label(service)} is an alias of {target}, which does not resolve: {why}"
-    remedy = remedy or f"Correct its externalName: {show(service, 'service')}"
-    return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
+def _ready_hostnames(service: Object, evidence: Evidence) -> list[str]:
+    """Return the hostnames of a Service's ready endpoints."""
+    hostnames = []
+    for endpoint_slice in slices_of(service, evidence):
+        for entry in items(endpoint_slice, "endpoints"):
+            if is_endpoint_ready(entry) and "hostname" in entry:
+                hostnames.append(entry["hostname"])
+    return hostnames
 
 
-def _target(service: Object) -> str:
+def _why_target_fails(
+    name: ServiceName, alias: Object, lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
+) -> Finding:
+    """Explain an alias that is written correctly, but whose target has no address."""
+    target = alias["spec"]["externalName"]
+    target_name = parse_name(target, name.namespace, evidence)
+    if target_name and (target_service := target_name.find(evidence)):
+        of_target = why_no_endpoints(target_service, evidence)
+    else:
+        of_target = why_not_external(replace(lookup, name=target), answer, evidence)
+    if of_target is None:
+        return _about_alias(alias, "it has no address")
+    remedy = f"{of_target.remedy}; or correct its externalName: {show(alias, 'service')}"
+    return _about_alias(alias, of_target.cause, remedy)
+
+
+def _about_alias(alias: Object, reason: str, remedy: str = "") -> Finding:
+    """Return the finding that the target of an ExternalName Service does not resolve."""
+    target = alias["spec"]["externalName"]
+    cause = f"Service {label(alias)} is an alias of {target}, which does not resolve: {reason}"
+    remedy = remedy or f"Correct its externalName: {show(alias, 'service')}"
+    return about_service(FindingKind.EXTERNAL_NAME, alias, cause, remedy)
+
+
+def _alias_target(service: Object) -> str:
     """Return the name that a Service is an alias of, or ""; other types ignore externalName."""
-    is_alias = service["spec"].get("type") == "ExternalName"
-    return str(service["spec"]["externalName"]).rstrip(".") if is_alias else ""
+    if service["spec"].get("type") != "ExternalName":
+        return ""
+    return str(service["spec"]["externalName"]).rstrip(".")
 
 
 def alias_of_address(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if the chain of aliases that starts at a Service ends at an IP address."""
-    current: Object | None = service
     for _ in range(MAX_ALIASES):
-        if current is None or not (target := _target(current)):
-            break
+        target = _alias_target(service)
+        if not target:
+            return None
         if target.replace(".", "").isdigit():
-            remedy = "For an address, use a Service without a selector, and an EndpointSlice"
-            return _alias(current, "externalName must be a DNS name, not an IP address", remedy)
-        name = parse_name(target, namespace_of(current), evidence)
+            return _about_alias(
+                service,
+                reason="externalName must be a DNS name, not an IP address",
+                remedy="For an address, use a Service without a selector, and an EndpointSlice",
+            )
+        # Only a full name leads to another Service.
+        name = parse_name(target, namespace_of(service), evidence)
         if name is None or name.domain != DOMAIN:
-            break
-        current = evidence.get("Service", name.service, name.namespace)
+            return None
+        next_service = name.find(evidence)
+        if next_service is None:
+            return None
+        service = next_service
     return None
 
 
 def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if an ExternalName cannot resolve, whatever external servers know."""
-    target = _target(service)
-    if found := alias_of_address(service, evidence):
-        return found
-    name = parse_name(target, namespace_of(service), evidence) if target else None
-    exists = name and evidence.get("Service", name.service, name.namespace)
-    if name and not exists and name.domain == DOMAIN:
-        return _alias(service, as_clause(why_no_service(name, evidence).cause))
-    if name and exists and not name.domain:
-        full = full_name(name.service, name.namespace, name.host)
-        remedy = f"Use the full name: {patch(service, 'service', ('spec', 'externalName'), full)}"
-        return _alias(service, "search domains do not apply to an alias", remedy)
+    target = _alias_target(service)
+    if not target:
+        return None
+    if finding := alias_of_address(service, evidence):
+        return finding
+    name = parse_name(target, namespace_of(service), evidence)
+    if name is None:
+        return None
+    target_exists = name.find(evidence) is not None
+    if name.domain == DOMAIN and not target_exists:
+        return _about_alias(service, as_clause(why_no_service(name, evidence).cause))
+    if not name.domain and target_exists:
+        correct = full_name(name.service, name.namespace, name.host)
+        command = patch(service, "service", ("spec", "externalName"), correct)
+        return _about_alias(
+            service,
+            reason="search domains do not apply to an alias",
+            remedy=f"Use the full name: {command}",
+        )
     return None
 
 
 def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence) -> Finding:
-    """Return the reason why a name outside the cluster does not resolve."""
+    """Return the reason why a name outside the cluster does not resolve.
+
+    ``answer`` is what CoreDNS would do with the query, if that is known.
+    """
     kind, depth = FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION
     if answer and not answer["upstream"]:
-        why = f"the Corefile forwards no queries for it: {answer['answered_by']} answers"
+        reason = f"the Corefile forwards no queries for it: {answer['answered_by']} answers"
         remedy = f"Check its plugin 'forward': {server.SHOW_COREFILE}"
     elif lookup.error in ("NXDOMAIN", "NODATA"):
         kind, depth = FindingKind.NAME_UNKNOWN, Depth.SERVICE
-        why, remedy = "the upstream name server has no address for it", "Check the name's spelling"
+        reason = "the upstream name server has no address for it"
+        remedy = "Check the name's spelling"
     elif answer and not server.is_gateway(answer["upstream"], evidence):
-        why = f"CoreDNS gets no answer from its upstream server {answer['upstream']}"
+        reason = f"CoreDNS gets no answer from its upstream server {answer['upstream']}"
         remedy = f"Give {answer['answered_by']} a server that it can reach: {server.SHOW_COREFILE}"
     elif lookup.error == "REFUSED":
-        why = "the cluster has no upstream name server"
+        reason = "the cluster has no upstream name server"
         remedy = "Set 'externalDNS: true' in the cluster file"
     else:
-        why = f"the upstream name server does not answer ({lookup.error})"
+        reason = f"the upstream name server does not answer ({lookup.error})"
         remedy = "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream"
-    cause = f"{lookup.name} is not a Service of the cluster, and {why}"
+    cause = f"{lookup.name} is not a Service of the cluster, and {reason}"
     return Finding(kind, depth, cause, remedy, Subject("Name", lookup.name))
 
 
 def check_aliases(evidence: Evidence) -> Iterator[Finding]:
-    """Return the ExternalName Services that cannot resolve."""
+    """Yield the ExternalName Services that cannot resolve, for ``podwire diagnose``."""
     for service in evidence.all("Service"):
-        found = _broken_alias(service, evidence)
-        # The alias at the end of a chain has its own finding.
-        if found and found.subject == subject("Service", service):
-            yield found
+        finding = _broken_alias(service, evidence)
+        # If the mistake is in a later alias of a chain, that one has its own finding.
+        if finding and finding.subject == subject("Service", service):
+            yield finding

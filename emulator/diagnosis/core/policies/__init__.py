@@ -1,5 +1,10 @@
 """Explains what network policies do to a connection.
 
-``drops`` names the policy that denies a packet, and ``remedies`` admits it.  ``ineffective``
-finds policies that do not have their intended effect.
+The kernel's rules show that a policy dropped a packet, but not why.  So ``evaluation`` evaluates
+the policies again for that packet, from the API's objects.  The other modules build on it:
+
+- ``drops`` names the policy that denies a packet, or the one that comes closest to allowing it.
+- ``needs`` recognizes the connections that the cluster itself needs, such as DNS queries.
+- ``remedies`` writes the command that admits a denied connection, and no other.
+- ``ineffective`` finds policies that do not have their intended effect.
 """

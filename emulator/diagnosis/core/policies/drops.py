@@ -1,156 +1,84 @@
-"""Explains why policies dropped a packet."""
+"""Explains why policies dropped a packet.
+
+The steps of a probe show the packet as it was when a policy's rule dropped it, which is after NAT.
+``dropped_flow`` turns that step into a ``Flow``, and ``evaluation`` repeats the decision.  There
+are three outcomes:
+
+- The policies allow the flow.  Then the kernel's rules are outdated, which another layer explains.
+- They would allow the packet as the client sent it.  Their author has overlooked NAT: for example,
+  a rule allows the port 80 of a Service, but the pod receives the packet on port 8080.
+- Otherwise, ``why_denied`` names the denying rule, or the rule that comes closest to allowing it.
+"""
 
 from __future__ import annotations
 
 import re
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import DEFAULT_TIER, End, Flow
-from podwire.agents.networkpolicy.core.model import Pods, Policy
-from podwire.agents.networkpolicy.core.rulings import DNS_PORT, ruling_of
-from podwire.agents.networkpolicy.core.verdicts import decision, decisive, shortfall
+from podwire.agents.networkpolicy.core.rulings import DNS_PORT
+from podwire.agents.networkpolicy.core.verdicts import decision, shortfall
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import endpoints_of, label, patch
 from podwire.emulator.diagnosis.core.path import rule_text
+from podwire.emulator.diagnosis.core.policies.evaluation import (
+    end_at,
+    first_match,
+    is_allowed,
+    rulings,
+)
+from podwire.emulator.diagnosis.core.policies.needs import is_dns_closed_to_all, why_needed
 from podwire.emulator.diagnosis.core.policies.remedies import admit
-from podwire.emulator.diagnosis.core.selectors import keys_of, narrowest_keys
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.proxy_pods import backends
-from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.networkpolicy.core.flows import Direction, Ruling
-    from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
-    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Exchange
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.net.steps import MatchedRule
 
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 
 
-def end_at(ip: str, port: int, evidence: Evidence) -> End:
-    """Return the pod or machine that has an address."""
-    pod = evidence.pods_by_address.get(ip)
-    if pod is None:
-        return End(evidence.owners[ip].node if ip in evidence.owners else ip, ip, port)
-    namespace = evidence.get("Namespace", namespace_of(pod))
-    return End(label(pod), ip, port, pod, dig(namespace, "metadata", "labels") or {})
-
-
-def _by_label(evidence: Evidence) -> Entries:
-    for each in evidence.all("NetworkPolicy"):
-        keys = narrowest_keys("Pod", namespace_of(each), dict(Policy(each).pods.written), evidence)
-        yield from ((key, each) for key in keys)
-
-
-def policies_of(end: End, direction: str, evidence: Evidence) -> list[Policy]:
-    """Return the policies that isolate a pod in a direction."""
-    keys = keys_of("Pod", end.namespace, dict(end.labels))
-    found = (Policy(each) for key in keys for each in evidence.find(_by_label, key))
-    return [e for e in found if direction in e.directions and e.selects(end.namespace, end.labels)]
-
-
-def rulings(flow: Flow, evidence: Evidence) -> list[Ruling]:
-    """Return the rulings of the tier that decides about a flow, in the order of evaluation."""
-    found = [ruling_of(each, flow) for each in policies_of(flow.own, flow.direction, evidence)]
-    if evidence.network:
-        found += networks.find(evidence.network).policy_rulings(flow, evidence.objects)
-    return decisive(found)
-
-
-def is_allowed(flow: Flow, evidence: Evidence) -> bool:
-    """Whether the policies let a flow pass."""
-    found = rulings(flow, evidence)
-    return not found or next((each.action for each in found if each.action), "") == "allow"
-
-
-def _denied(exchange: Exchange, evidence: Evidence) -> Flow | None:
-    """Return a dropped packet, unless the policies allow it and the kernel's rules are outdated."""
-    flow = dropped_flow(exchange, evidence)
-    return None if flow is None or is_allowed(flow, evidence) else flow
-
-
 def explain_drop(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain the first packet of an attempt that policies dropped."""
-    for each in attempt.exchanges:
-        if each.purpose != "lookup" and each.result != "ok" and (flow := _denied(each, evidence)):
-            service, also = _service(each, flow, evidence), _queries(attempt, each, flow, evidence)
-            found = _translation(attempt, each, flow, evidence)
-            return found or why_denied(flow, evidence, service, also)
+    for exchange in attempt.exchanges:
+        if exchange.purpose == "lookup" or exchange.result == "ok":
+            continue
+        flow = _denied_flow(exchange, evidence)
+        if flow is None:
+            continue
+        if finding := _overlooked_nat(attempt.client, exchange, flow, evidence):
+            return finding
+        uses_name = attempt.destination.host != exchange.address
+        queries = _denied_dns_queries(flow, evidence) if uses_name else []
+        return why_denied(flow, evidence, _service_of(exchange, flow, evidence), also=queries)
     return None
 
 
-def _queries(attempt: Attempt, exchange: Exchange, flow: Flow, evidence: Evidence) -> list[Flow]:
-    """Return the DNS query that a client needs for a flow, if its policies deny that too."""
-    dns = evidence.get("Service", "kube-dns", "kube-system")
-    if flow.direction == "ingress" or not dns or attempt.destination.host == exchange.address:
-        return []
-    ends = (end_at(each.ip, DNS_PORT, evidence) for each in endpoints_of(dns, None, evidence)[:1])
-    queries = (flow._replace(protocol="udp", destination=each) for each in ends)
-    return [each for each in queries if not is_allowed(each, evidence)]
-
-
 def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
-    """Whether policies dropped each failed packet as their authors can have meant it."""
-
-    def is_forbidden(exchange: Exchange) -> bool:
-        if (flow := _denied(exchange, evidence)) is None or _need(flow, evidence):
+    """Return whether an attempt failed only by drops that the policies' authors can have meant."""
+    failed = [exchange for exchange in attempt.exchanges if exchange.failed]
+    for exchange in failed:
+        flow = _denied_flow(exchange, evidence)
+        if flow is None or why_needed(flow, evidence):
             return False
-        return _translation(attempt, exchange, flow, evidence) is None
-
-    failed = [each for each in attempt.exchanges if each.failed]
-    return bool(failed) and all(map(is_forbidden, failed))
-
-
-def _is_dns(end: End) -> bool:
-    return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")
-
-
-def _is_dns_closed_to_all(flow: Flow, evidence: Evidence) -> bool:
-    """Whether the policies of cluster DNS treat all pods alike, so that none is meant to fail."""
-    if not (flow.direction == "ingress" and flow.own.port == DNS_PORT and _is_dns(flow.own)):
-        return False
-    sources = [end_at(ip, 0, evidence) for ip in evidence.pods_by_address]
-    flows = [flow._replace(source=each, protocol=p) for each in sources for p in ("udp", "tcp")]
-    return len({(e.protocol, *(r.action for r in rulings(e, evidence))) for e in flows}) == 2
-
-
-def _need(flow: Flow, evidence: Evidence) -> str:
-    """Return what the cluster itself needs a flow for, or ""."""
-    source, end = flow.source, flow.destination
-    if source.pod and (end.port, flow.protocol) == (DNS_PORT, "udp") and _is_dns(end):
-        if flow.direction == "ingress":
-            return "All pods need cluster DNS"
-        uses_it = source.pod["spec"].get("dnsPolicy", "ClusterFirst").startswith("ClusterFirst")
-        rules = (r for e in policies_of(source, "egress", evidence) for r in e.rules("egress"))
-        peers = (peer for rule in rules for peer in rule.peers if isinstance(peer, Pods))
-        if uses_it and any(peer.has_pod_selector for peer in peers):
-            return f"Pod {source.name} needs DNS to find the pods to which it may connect"
-    needed = evidence.derived(backends).get(source.ip)
-    if needed and (backend := needed.get((end.ip, end.port))):
-        return f"{backend[0]} sends its requests to Service {label(backend[1])}"
-    is_proxy = needed is not None
-    api = evidence.get("Service", "kubernetes", "default")
-    servers = endpoints_of(api, None, evidence) if api and (is_proxy or _is_dns(source)) else ()
-    if any((each.ip, each.port) == (end.ip, end.port) for each in servers):
-        return f"Pod {source.name} needs the API server"
-    return ""
-
-
-def _service(exchange: Exchange, flow: Flow, evidence: Evidence) -> Object | None:
-    """Return the Service for whose pods a flow stands, or None."""
-    if (needed := evidence.derived(backends).get(flow.source.ip)) is not None:
-        return needed.get((flow.destination.ip, flow.destination.port), ("", None))[1]
-    frontend = frontend_of(exchange, evidence)
-    return frontend.service if frontend else None
+        if _overlooked_nat(attempt.client, exchange, flow, evidence):
+            return False
+    return bool(failed)
 
 
 def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
-    """Return the packet as the rules of policies saw it when they dropped it."""
-    patterns = networks.find(evidence.network).policy_drops if evidence.network else {}
+    """Return a probe as the rules of policies saw it when they dropped it; None if they did not."""
+    if not evidence.network:
+        return None
+    # For each direction, a regular expression for the network's rules that enforce policies.
+    patterns = networks.find(evidence.network).policy_drops
     for step in exchange.steps:
         if step["stage"] != "drop" or step["direction"] != "request":
             continue
@@ -165,6 +93,38 @@ def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
     return None
 
 
+def _denied_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
+    """Return a dropped flow, unless the policies allow it and the kernel's rules are outdated."""
+    flow = dropped_flow(exchange, evidence)
+    if flow is None or is_allowed(flow, evidence):
+        return None
+    return flow
+
+
+def _denied_dns_queries(flow: Flow, evidence: Evidence) -> list[Flow]:
+    """Return the DNS query that precedes a flow, if the client's policies deny that too."""
+    dns_service = evidence.get("Service", "kube-dns", "kube-system")
+    if flow.direction == "ingress" or dns_service is None:
+        return []
+    endpoints = endpoints_of(dns_service, None, evidence)
+    if not endpoints:
+        return []
+    dns_pod = end_at(endpoints[0].ip, DNS_PORT, evidence)
+    query = flow._replace(protocol="udp", destination=dns_pod)
+    return [] if is_allowed(query, evidence) else [query]
+
+
+def _service_of(exchange: Exchange, flow: Flow, evidence: Evidence) -> Object | None:
+    """Return the Service for whose pods the destination of a flow stands, or None."""
+    dependencies = evidence.derived(backends).get(flow.source.ip)
+    if dependencies is not None:
+        # A proxy connects directly to the endpoints of its backends.
+        dependency = dependencies.get((flow.destination.ip, flow.destination.port))
+        return dependency.service if dependency else None
+    frontend = frontend_of(exchange, evidence)
+    return frontend.service if frontend else None
+
+
 def why_denied(
     flow: Flow, evidence: Evidence, service: Object | None = None, also: Sequence[Flow] = ()
 ) -> Finding:
@@ -172,99 +132,153 @@ def why_denied(
 
     The remedy admits the flow to all pods of its ``service``, and the flows of ``also``.
     """
-    found = rulings(flow, evidence)
-    is_dns = flow.destination.port == DNS_PORT
-    what = "DNS queries" if is_dns else flow.port_text
-    traffic = f"{what} from {flow.source.name} to {flow.destination.name}"
-    if denial := next((each for each in found if each.action == "deny"), None):
-        remedy = f"If that is not intended, allow it in an earlier rule; see: {denial.show_command}"
-        return _finding(FindingKind.POLICY_DENY, denial, decision(denial, flow, traffic), remedy)
-    closest, does = shortfall(flow, found)
-    kind = FindingKind.POLICY_MISMATCH if closest.misses else FindingKind.POLICY_ISOLATION
-    if is_dns:
-        kind = FindingKind.POLICY_DNS
-        does = f"drops the DNS queries of {flow.source.name} to {flow.port_text}: it {does}"
+    tier_rulings = rulings(flow, evidence)
+    is_query = flow.destination.port == DNS_PORT
+    packets = "DNS queries" if is_query else flow.port_text
+    traffic = f"{packets} from {flow.source.name} to {flow.destination.name}"
+    for ruling in tier_rulings:
+        if ruling.action == "deny":
+            cause = decision(ruling, flow, traffic)
+            remedy = (
+                f"If that is not intended, allow it in an earlier rule; see: {ruling.show_command}"
+            )
+            return _about_policy(FindingKind.POLICY_DENY, ruling, cause, remedy)
+
+    closest, predicate = shortfall(flow, tier_rulings)
     remedy = _remedy([flow, *also], closest, service, evidence)
-    finding = _finding(kind, closest, f"{closest} {does}", remedy)
-    return finding if closest.misses or is_dns else causing(finding, f"{traffic} is dropped")
+    if is_query:
+        cause = (
+            f"{closest} drops the DNS queries of {flow.source.name} to {flow.port_text}: "
+            f"it {predicate}"
+        )
+        return _about_policy(FindingKind.POLICY_DNS, closest, cause, remedy)
+    cause = f"{closest} {predicate}"
+    if closest.misses:
+        return _about_policy(FindingKind.POLICY_MISMATCH, closest, cause, remedy)
+    # The policy has no rule for this direction at all.
+    isolation = _about_policy(FindingKind.POLICY_ISOLATION, closest, cause, remedy)
+    return causing(isolation, f"{traffic} is dropped")
 
 
 def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
-    need = _need(flows[0], evidence)
-    lead = f"{need}, so" if need else "The policy may be intended; if not,"
-    to_all = _is_dns_closed_to_all(flows[0], evidence)
+    """Return the remedy that admits denied flows; the first one is the one that failed."""
+    if need := why_needed(flows[0], evidence):
+        opening = f"{need}, so"
+    else:
+        opening = "The policy may be intended; if not,"
     # A NetworkPolicy cannot admit what another tier drops.
-    if closest.tier == DEFAULT_TIER and (
-        command := admit(flows, closest, service, evidence, to_all)
-    ):
-        return f"{lead} admit only this traffic: {command}"
-    return f"{lead} add a rule for only this client and port; see: {closest.show_command}"
+    if closest.tier == DEFAULT_TIER:
+        from_anywhere = is_dns_closed_to_all(flows[0], evidence)
+        if command := admit(flows, closest, service, evidence, from_anywhere=from_anywhere):
+            return f"{opening} admit only this traffic: {command}"
+    return f"{opening} add a rule for only this client and port; see: {closest.show_command}"
 
 
-def _finding(kind: FindingKind, ruling: Ruling, cause: str, remedy: str) -> Finding:
-    subject = Subject(ruling.kind.split()[-1], ruling.name, ruling.namespace)
-    return Finding(kind, Depth.CONFIGURATION, cause, remedy, subject)
+def _about_policy(kind: FindingKind, ruling: Ruling, cause: str, remedy: str) -> Finding:
+    """Return a finding about the policy that gave a ruling."""
+    # A ruling's kind can have a qualifier, as in "Calico NetworkPolicy".
+    policy_kind = ruling.kind.split()[-1]
+    about = Subject(policy_kind, ruling.name, ruling.namespace)
+    return Finding(kind, Depth.CONFIGURATION, cause, remedy, about)
 
 
-def _allowing(flow: Flow, evidence: Evidence) -> Ruling | None:
-    first = next((each for each in rulings(flow, evidence) if each.action), None)
-    return first if first is not None and first.action == "allow" else None
+# Policies that overlook NAT
 
 
-def _translation(
-    attempt: Attempt, exchange: Exchange, flow: Flow, evidence: Evidence
+def _allowing_ruling(flow: Flow, evidence: Evidence) -> Ruling | None:
+    """Return the ruling whose rule allows a flow, or None."""
+    match = first_match(rulings(flow, evidence))
+    return match if match and match.action == "allow" else None
+
+
+def _overlooked_nat(
+    client: Client, exchange: Exchange, flow: Flow, evidence: Evidence
 ) -> Finding | None:
-    """Explain a drop of a packet that the policies would allow as the client sent it."""
-    end = flow.destination
-    as_sent = flow._replace(source=end_at(attempt.client.ip, flow.source.port, evidence))
-    if attempt.client.ip != flow.source.ip and (ruling := _allowing(as_sent, evidence)):
-        return _masquerade(attempt, exchange, flow, ruling, evidence)
-    if any(each.action for each in rulings(flow, evidence)):
+    """Explain the drop of a packet that the policies would allow as the client sent it."""
+    if client.ip != flow.source.ip:
+        from_client = flow._replace(source=end_at(client.ip, flow.source.port, evidence))
+        if ruling := _allowing_ruling(from_client, evidence):
+            return _masqueraded_source(client, exchange, flow, ruling, evidence)
+    if first_match(rulings(flow, evidence)):
+        # A rule denies the translated packet explicitly.
         return None
-    other_port = flow._replace(destination=end._replace(port=exchange.port))
-    other_address = flow._replace(
-        destination=End(exchange.address, exchange.address, exchange.port)
+    if finding := _translated_port(exchange, flow, evidence):
+        return finding
+    return _translated_address(exchange, flow, evidence)
+
+
+def _translated_port(exchange: Exchange, flow: Flow, evidence: Evidence) -> Finding | None:
+    """Explain a rule that allows the port of a Service instead of its targetPort."""
+    pod = flow.destination
+    if exchange.port == pod.port:
+        return None
+    to_service_port = flow._replace(destination=pod._replace(port=exchange.port))
+    ruling = _allowing_ruling(to_service_port, evidence)
+    if ruling is None:
+        return None
+    cause = (
+        f"{ruling} allows port {exchange.port}, but policies see the pod's port, not the "
+        f"Service's: the packet reaches {pod.name} on port {pod.port}"
     )
-    is_rewritten = flow.direction == "egress" and exchange.address != end.ip
-    if exchange.port != end.port and (ruling := _allowing(other_port, evidence)):
-        kind = FindingKind.POLICY_SERVICE_PORT
-        cause = (
-            f"{ruling} allows port {exchange.port}, but policies see the pod's port, not the "
-            f"Service's: the packet reaches {end.name} on port {end.port}"
-        )
-    elif is_rewritten and (ruling := _allowing(other_address, evidence)):
-        kind = FindingKind.POLICY_SERVICE_ADDRESS
-        cause = (
-            f"{ruling} allows the Service address {exchange.address}, but it is rewritten to "
-            f"{end.ip} ({end.name}) before policies see the packet"
-        )
-    else:
+    remedy = _remedy([flow], ruling, _service_of(exchange, flow, evidence), evidence)
+    return _about_policy(FindingKind.POLICY_SERVICE_PORT, ruling, cause, remedy)
+
+
+def _translated_address(exchange: Exchange, flow: Flow, evidence: Evidence) -> Finding | None:
+    """Explain an egress rule that allows the address of a Service instead of its pods."""
+    pod = flow.destination
+    if flow.direction != "egress" or exchange.address == pod.ip:
         return None
-    remedy = _remedy([flow], ruling, _service(exchange, flow, evidence), evidence)
-    return _finding(kind, ruling, cause, remedy)
+    service_end = End(name=exchange.address, ip=exchange.address, port=exchange.port)
+    ruling = _allowing_ruling(flow._replace(destination=service_end), evidence)
+    if ruling is None:
+        return None
+    cause = (
+        f"{ruling} allows the Service address {exchange.address}, but it is rewritten to "
+        f"{pod.ip} ({pod.name}) before policies see the packet"
+    )
+    remedy = _remedy([flow], ruling, _service_of(exchange, flow, evidence), evidence)
+    return _about_policy(FindingKind.POLICY_SERVICE_ADDRESS, ruling, cause, remedy)
 
 
-def _masquerade(
-    attempt: Attempt, exchange: Exchange, flow: Flow, ruling: Ruling, evidence: Evidence
+def _masqueraded_source(
+    client: Client, exchange: Exchange, flow: Flow, ruling: Ruling, evidence: Evidence
 ) -> Finding:
-    """Name what gave a packet a source that a policy does not allow."""
-    client, source = attempt.client, flow.source
-    cause = f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} "
-    steps = [*takewhile(lambda each: each["header"]["src"] != source.ip, exchange.steps)]
-    rule = next((each["rule"] for each in reversed(steps) if each["rule"]), None)
-    if rule is None:
-        cause += f"sends from its address {source.ip} on the route to {flow.destination.ip}"
+    """Explain that a packet of an allowed client arrived with a source that is not allowed."""
+    source = flow.source
+    if rule := _rule_that_set_source(exchange, source.ip):
+        by_rule = _describe_rule(rule, evidence)
+        change = f"replaced the source with its own address {source.ip} ({by_rule})"
     else:
-        owner = "kube-proxy" if rule["owner"] == RuleOwner.KUBE_PROXY else evidence.network
-        by = rule_text(rule) if rule["owner"] == RuleOwner.USER else f"{owner}'s {rule_text(rule)}"
-        cause += f"replaced the source with its own address {source.ip} ({by})"
+        change = f"sends from its address {source.ip} on the route to {flow.destination.ip}"
+    cause = f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} {change}"
     remedy = f"Connect from a pod, or to the pod's own address; see: {ruling.show_command}"
+
     frontend = frontend_of(exchange, evidence)
-    service = frontend.service if frontend and frontend.kind != "cluster" else None
-    if service and service["spec"].get("externalTrafficPolicy") == "Cluster":
-        cause += f", as Service {label(service)} has externalTrafficPolicy Cluster"
-        remedy = (
-            "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
-            f"a pod: {patch(service, 'service', ('spec', 'externalTrafficPolicy'), 'Local')}"
-        )
-    return _finding(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)
+    if frontend and frontend.kind != "cluster":
+        service = frontend.service
+        if service["spec"].get("externalTrafficPolicy") == "Cluster":
+            cause += f", as Service {label(service)} has externalTrafficPolicy Cluster"
+            remedy = (
+                "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
+                f"a pod: {patch(service, 'service', ('spec', 'externalTrafficPolicy'), 'Local')}"
+            )
+    return _about_policy(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)
+
+
+def _rule_that_set_source(exchange: Exchange, new_source: str) -> MatchedRule | None:
+    """Return the last rule that matched before a packet first had its new source address."""
+    last_rule = None
+    for step in exchange.steps:
+        if step["header"]["src"] == new_source:
+            break
+        last_rule = step["rule"] or last_rule
+    return last_rule
+
+
+def _describe_rule(rule: MatchedRule, evidence: Evidence) -> str:
+    """Return a rule with the daemon that wrote it, if one did."""
+    if rule["owner"] == RuleOwner.USER:
+        return rule_text(rule)
+    daemon = "kube-proxy" if rule["owner"] == RuleOwner.KUBE_PROXY else evidence.network
+    return f"{daemon}'s {rule_text(rule)}"

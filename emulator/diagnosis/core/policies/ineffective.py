@@ -1,4 +1,9 @@
-"""Finds policies that are not enforced, select no pod, or forget one IP version."""
+"""Finds policies that are not enforced, select no pod, or forget one IP version.
+
+The first two mistakes make no connection fail, so they are easily missed.  ``check_policies`` finds
+them for ``podwire diagnose``, and ``explain_not_blocked`` after a trace that succeeded although a
+policy seems meant to block it.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +18,13 @@ from podwire.agents.networkpolicy.core.verdicts import admission
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
-from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed, policies_of, rulings
-from podwire.emulator.diagnosis.core.selectors import (
-    WITH_PODS,
-    candidates,
-    pod_labels,
-    selected,
+from podwire.emulator.diagnosis.core.policies.evaluation import (
+    end_at,
+    is_allowed,
+    policies_of,
+    rulings,
 )
+from podwire.emulator.diagnosis.core.selectors import WITH_PODS, candidates, pod_labels, selected
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
@@ -27,128 +32,202 @@ from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from podwire.agents.networkpolicy.core.model import Rule
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-
-
-def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the network's findings, and one for each unenforced kind of an add-on like Cilium."""
-    network = networks.find(evidence.network) if evidence.network else None
-    for e in network.policy_problems(evidence.objects) if network else ():
-        problem, about = FindingKind(e.kind), Subject(*e.subject)
-        yield Finding(problem, Depth.SERVICE, e.cause, e.remedy, about, is_note=e.is_note)
-    for qualified, policies in evidence.objects.items():
-        kind, _, group = qualified.partition(".")
-        if policies and is_unenforced_policy(group, kind, evidence.network_groups):
-            verb = "has" if len(policies) == 1 else "have"
-            cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
-            remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
-            about = subject(qualified, policies[0])
-            cause += f": {NOT_ENFORCED}."
-            yield Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
 
 
 def check_policies(evidence: Evidence) -> Iterator[Finding]:
     """Yield the policies that do not have their intended effect."""
     yield from check_addon_policies(evidence)
-    policies = evidence.all("NetworkPolicy")
-    if policies and _is_unenforced(evidence):
-        verb = "has" if len(policies) == 1 else "have"
-        yield _unenforced(policies, f"{verb} no effect, because", evidence)
+    objects = evidence.all("NetworkPolicy")
+    if objects and _is_unenforced(evidence):
+        yield _unenforced(objects, f"{_has_no_effect(objects)}, because", evidence)
         return
-    for obj, policy in zip(policies, map(Policy, policies), strict=True):
+    for obj in objects:
+        policy = Policy(obj)
         if _selects_nothing(policy, evidence):
-            values = (value for term in policy.pods.unmet({}) for value in term.values)
-            pods = candidates(policy.namespace, values, evidence)
-            near = [each for each in pods if is_near_miss(policy, pod_labels(each))]
-            yield replace(_selects_no_pod(obj, near), is_note=not near)
+            pod = _narrowly_missed_pod(policy, evidence)
+            # Without a sign of a typo, the policy's pods may just not exist yet.
+            yield replace(_selects_no_pod(obj, pod), is_note=pod is None)
         elif len(evidence.versions) > 1:
-            yield from _for_one_version(obj, policy, evidence)
+            yield from _check_ip_version(obj, evidence)
 
 
-def _for_one_version(obj: Object, policy: Policy, evidence: Evidence) -> Iterator[Finding]:
-    """Yield a finding if a policy allows the other version's addresses, but none of this one's."""
-    version, other = (6, 4) if evidence.version == 6 else (4, 6)
+def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the problems of other kinds of policies than NetworkPolicy.
+
+    The pod network checks its own kinds.  Those of other add-ons, such as Cilium, are not enforced.
+    """
+    if evidence.network:
+        for problem in networks.find(evidence.network).policy_problems(evidence.objects):
+            yield Finding(
+                FindingKind(problem.kind),
+                Depth.SERVICE,
+                problem.cause,
+                problem.remedy,
+                Subject(*problem.subject),
+                is_note=problem.is_note,
+            )
+    for qualified_kind, objects in evidence.objects.items():
+        kind, _, group = qualified_kind.partition(".")
+        if objects and is_unenforced_policy(group, kind, evidence.network_groups):
+            names = listed(map(label, objects))
+            cause = f"{kind} {names} ({group}) {_has_no_effect(objects)}: {NOT_ENFORCED}."
+            remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
+            about = subject(qualified_kind, objects[0])
+            yield Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
+
+
+def _has_no_effect(policies: Sequence[Object]) -> str:
+    return "has no effect" if len(policies) == 1 else "have no effect"
+
+
+# Policies that forget one IP version
+
+
+def _check_ip_version(obj: Object, evidence: Evidence) -> Iterator[Finding]:
+    """Yield a finding if a policy allows all addresses of the other version, and none of this."""
+    policy = Policy(obj)
+    version = evidence.version
+    other_version = 4 if version == 6 else 6
+    everywhere = DEFAULT_ROUTES[other_version]
     for direction in policy.directions:
-        peers = (peer for rule in policy.rules(direction) for peer in rule.peers)
-        if not any(isinstance(e, Block) and e.cidr == DEFAULT_ROUTES[other] for e in peers):
+        if not any(block.cidr == everywhere for block in _blocks(policy.rules(direction))):
             continue
         pods = selected("Pod", policy.namespace, dict(policy.pods.written), evidence)
-        if not all(_has_block(End("", "", pod=each), direction, evidence) for each in pods):
-            word = "from" if direction == "ingress" else "to"
-            cause = (
-                f"NetworkPolicy {label(obj)} allows {direction} {word} {DEFAULT_ROUTES[other]} but "
-                f"has no IPv{version} ipBlock, and an IPv{other} ipBlock matches no IPv{version} "
-                "address."
-            )
-            remedy = f"If that is not intended, add one for {DEFAULT_ROUTES[version]}"
-            yield _about(FindingKind.POLICY_FAMILY, obj, cause, remedy)
+        if all(_allows_own_version(pod, direction, evidence) for pod in pods):
+            continue
+        preposition = "from" if direction == "ingress" else "to"
+        cause = (
+            f"NetworkPolicy {label(obj)} allows {direction} {preposition} {everywhere} but has no "
+            f"IPv{version} ipBlock, and an IPv{other_version} ipBlock matches no IPv{version} "
+            "address."
+        )
+        advice = f"If that is not intended, add one for {DEFAULT_ROUTES[version]}"
+        yield _about_policy(FindingKind.POLICY_FAMILY, obj, cause, advice)
 
 
-def _has_block(pod: End, direction: str, evidence: Evidence) -> bool:
-    """Whether a pod's policies allow a range of this IP version, or all traffic."""
-    rules = (rule for e in policies_of(pod, direction, evidence) for rule in e.rules(direction))
-    return any(
-        peer.version == evidence.version if isinstance(peer, Block) else not (peer or rule.ports)
-        for rule in rules
-        for peer in rule.peers
-    )
+def _blocks(rules: Sequence[Rule]) -> Iterator[Block]:
+    """Yield the ipBlocks of rules."""
+    for rule in rules:
+        for peer in rule.peers:
+            if isinstance(peer, Block):
+                yield peer
+
+
+def _allows_own_version(pod: Object, direction: str, evidence: Evidence) -> bool:
+    """Return whether a pod's policies allow a range of the evidence's version, or everything."""
+    for policy in policies_of(End(name="", ip="", pod=pod), direction, evidence):
+        rules = policy.rules(direction)
+        if any(block.version == evidence.version for block in _blocks(rules)):
+            return True
+        # The peer None is any address.
+        if any(None in rule.peers and not rule.ports for rule in rules):
+            return True
+    return False
+
+
+# Traces that succeed
 
 
 def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain why a policy that seems meant to block a successful attempt did not."""
-    if any(each.failed for each in attempt.exchanges):
+    if _has_failed(attempt):
         return None
     for flow in _flows(attempt, evidence):
-        names = {each.name for each in policies_of(flow.own, flow.direction, evidence)}
-        own = [e for e in evidence.all("NetworkPolicy") if namespace_of(e) == flow.own.namespace]
-        if names and _is_unenforced(evidence) and not is_allowed(flow, evidence):
-            traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
-            selecting = [each for each in own if name_of(each) in names]
-            return _unenforced(selecting, f"would drop {traffic}, but", evidence)
-        # Policies only add permissions, so one more would block nothing.
-        for obj in () if names else own:
-            policy, pod = Policy(obj), dict(flow.own.pod or {})
-            if (
-                flow.direction in policy.directions
-                and (not policy.rules(flow.direction) or is_near_miss(policy, flow.own.labels))
-                and ruling_of(policy, flow).action != "allow"
-                and _selects_nothing(policy, evidence)
-            ):
-                return _selects_no_pod(obj, [pod])
+        if isolating := policies_of(flow.own, flow.direction, evidence):
+            # Policies only add permissions, so one more for this pod would block nothing.
+            finding = _denied_but_unenforced(flow, isolating, evidence)
+        else:
+            finding = _missed_by_selector(flow, evidence)
+        if finding:
+            return finding
     return None
 
 
+def _denied_but_unenforced(
+    flow: Flow, isolating: list[Policy], evidence: Evidence
+) -> Finding | None:
+    """Explain a flow that the policies of its pod deny, on a network that does not enforce them."""
+    if not _is_unenforced(evidence) or is_allowed(flow, evidence):
+        return None
+    names = {policy.name for policy in isolating}
+    objects = [obj for obj in _policies_in(flow.own.namespace, evidence) if name_of(obj) in names]
+    traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
+    return _unenforced(objects, f"would drop {traffic}, but", evidence)
+
+
+def _missed_by_selector(flow: Flow, evidence: Evidence) -> Finding | None:
+    """Find a policy that selects no pod, but would block a flow if it selected the flow's pod."""
+    for obj in _policies_in(flow.own.namespace, evidence):
+        policy = Policy(obj)
+        if flow.direction not in policy.directions:
+            continue
+        # A policy without rules can only be meant to block something.
+        seems_meant = not policy.rules(flow.direction) or is_near_miss(policy, flow.own.labels)
+        would_block = seems_meant and ruling_of(policy, flow).action != "allow"
+        if would_block and _selects_nothing(policy, evidence):
+            return _selects_no_pod(obj, dict(flow.own.pod or {}))
+    return None
+
+
+def _policies_in(namespace: str, evidence: Evidence) -> list[Object]:
+    return [obj for obj in evidence.all("NetworkPolicy") if namespace_of(obj) == namespace]
+
+
 def policy_notes(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
-    """Yield the rules of tiers that allow an attempt, and the policies whose effect is unclear."""
-    if not any(each.failed for each in attempt.exchanges):
-        found = (admission(each, rulings(each, evidence)) for each in _flows(attempt, evidence))
-        yield from filter(None, dict.fromkeys(found))
-    yield from (each.cause for each in check_addon_policies(evidence) if not each.is_note)
+    """Yield a trace's notes: which rules of other tiers allow it, and the add-ons' problems."""
+    if not _has_failed(attempt):
+        notes = [admission(flow, rulings(flow, evidence)) for flow in _flows(attempt, evidence)]
+        yield from filter(None, dict.fromkeys(notes))
+    for finding in check_addon_policies(evidence):
+        if not finding.is_note:
+            yield finding.cause
+
+
+def _has_failed(attempt: Attempt) -> bool:
+    return any(exchange.failed for exchange in attempt.exchanges)
 
 
 def _flows(attempt: Attempt, evidence: Evidence) -> Iterator[Flow]:
-    source = end_at(attempt.client.ip, 0, evidence)
-    for each in attempt.made_for("connect"):
-        target = end_at(*each.receiver, evidence)
-        # Policies do not apply between a pod and its own node.
-        nodes = {
-            evidence.owners[end.ip].node for end in (source, target) if end.ip in evidence.owners
-        }
-        if source.ip == target.ip or (len(nodes) == 1 and not (source.pod and target.pod)):
+    """Yield the flows of an attempt's connections to which policies apply."""
+    source = end_at(attempt.client.ip, port=0, evidence=evidence)
+    for exchange in attempt.made_for("connect"):
+        ip, port = exchange.receiver
+        destination = end_at(ip, port, evidence)
+        if _is_exempt(source, destination, evidence):
             continue
-        if target.pod is not None:
-            yield Flow("ingress", each.protocol, source, target)
+        if destination.pod is not None:
+            yield Flow("ingress", exchange.protocol, source, destination)
         if source.pod is not None:
-            yield Flow("egress", each.protocol, source, target)
+            yield Flow("egress", exchange.protocol, source, destination)
+
+
+def _is_exempt(source: End, destination: End, evidence: Evidence) -> bool:
+    """Return whether policies ignore a connection: that between a pod and itself or its node."""
+    if source.ip == destination.ip:
+        return True
+    if source.pod and destination.pod:
+        return False
+    nodes = set()
+    for end in (source, destination):
+        if owner := evidence.owners.get(end.ip):
+            nodes.add(owner.node)
+    return len(nodes) == 1
+
+
+# Policies that are not enforced, or select no pod
 
 
 def _is_unenforced(evidence: Evidence) -> bool:
+    """Return whether some nodes have responded, and none of them enforces NetworkPolicies."""
     nodes = evidence.nodes.values()
-    return bool(nodes) and not any(each["enforces_policies"] for each in nodes)
+    return bool(nodes) and not any(node["enforces_policies"] for node in nodes)
 
 
 def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) -> Finding:
+    """Return the finding that policies are not enforced; ``predicate`` ends with a conjunction."""
     kind = "NetworkPolicy" if len(policies) == 1 else "NetworkPolicies"
     cause = (
         f"{kind} {listed(map(label, policies))} {predicate} the pod network {evidence.network} "
@@ -160,20 +239,44 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
 
 
 def _selects_nothing(policy: Policy, evidence: Evidence) -> bool:
-    """Whether a policy selects neither a pod nor those that a workload would create."""
-    found = (selected(e, policy.namespace, dict(policy.pods.written), evidence) for e in WITH_PODS)
-    return bool(policy.pods.parsed.requirements) and not any(map(any, found))
+    """Return whether a policy selects neither a pod nor those that a workload would create."""
+    if not policy.pods.parsed.requirements:
+        # An empty selector cannot be wrong.
+        return False
+    for kind in WITH_PODS:
+        if any(selected(kind, policy.namespace, dict(policy.pods.written), evidence)):
+            return False
+    return True
 
 
-def _selects_no_pod(obj: Object, near: Sequence[Object]) -> Finding:
-    selector, cause = Policy(obj).pods, f"NetworkPolicy {label(obj)} selects no pod"
-    so = f"it has no effect: its podSelector is {format_label_selector(selector.written)}"
-    if near:
-        so += f", and {name_of(near[0])} has {relevant_labels(selector, pod_labels(near[0]))}"
-    remedy = "Correct its podSelector if it is for running pods"
-    return causing(_about(FindingKind.POLICY_SELECTS_NO_POD, obj, cause, remedy), so)
+def _narrowly_missed_pod(policy: Policy, evidence: Evidence) -> Object | None:
+    """Return a pod that a policy would select but for typos."""
+    values: list[str] = []
+    for term in policy.pods.unmet(labels={}):
+        values += term.values
+    for pod in candidates(policy.namespace, values, evidence):
+        if is_near_miss(policy, pod_labels(pod)):
+            return pod
+    return None
 
 
-def _about(kind: FindingKind, policy: Object, cause: str, advice: str) -> Finding:
-    remedy = f"{advice}; see: {show(policy, 'networkpolicy')}"
-    return Finding(kind, Depth.SERVICE, cause, remedy, subject("NetworkPolicy", policy))
+def _selects_no_pod(obj: Object, intended_pod: Object | None) -> Finding:
+    """Return the finding that a policy selects no pod, with the labels of one that it may mean."""
+    selector = Policy(obj).pods
+    consequence = f"it has no effect: its podSelector is {format_label_selector(selector.written)}"
+    if intended_pod is not None:
+        labels = relevant_labels(selector, pod_labels(intended_pod))
+        consequence += f", and {name_of(intended_pod)} has {labels}"
+    finding = _about_policy(
+        FindingKind.POLICY_SELECTS_NO_POD,
+        obj,
+        cause=f"NetworkPolicy {label(obj)} selects no pod",
+        advice="Correct its podSelector if it is for running pods",
+    )
+    return causing(finding, consequence)
+
+
+def _about_policy(kind: FindingKind, obj: Object, cause: str, advice: str) -> Finding:
+    """Return a finding about a NetworkPolicy, whose remedy shows it."""
+    remedy = f"{advice}; see: {show(obj, 'networkpolicy')}"
+    return Finding(kind, Depth.SERVICE, cause, remedy, subject("NetworkPolicy", obj))

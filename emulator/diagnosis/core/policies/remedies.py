@@ -1,4 +1,12 @@
-"""The command that admits one denied flow, and no other."""
+"""Writes the command that admits a denied flow, and no other traffic.
+
+A rule cannot name a single pod, and pods are replaced anyway.  The command therefore selects the
+replicas of the client and of the server by their labels.  It adds the rule to the policy that came
+closest, if that policy is only for these pods, and otherwise creates a policy.
+
+There is no command if it would open more than intended, for example because other pods have the
+client's labels too.
+"""
 
 from __future__ import annotations
 
@@ -23,74 +31,143 @@ if TYPE_CHECKING:
 
 # These labels change with each rollout.
 _GENERATED: Final = ("pod-template-hash", "controller-revision-hash", "pod-template-generation")
+# The API server gives each Namespace this label, with its name as the value.
+_NAMESPACE_LABEL: Final = "kubernetes.io/metadata.name"
+# A policy's name has at most 253 characters; this leaves room for the port and the direction.
 _MAX_NAME_CHARACTERS: Final = 200
+
+
+def admit(
+    flows: Sequence[Flow],
+    closest: Ruling,
+    service: Object | None,
+    evidence: Evidence,
+    *,
+    from_anywhere: bool,
+) -> str:
+    """Return the command that admits flows of one pod in one direction, or "" if none is safe.
+
+    The first flow is admitted to all pods of its ``service``, and with ``from_anywhere`` for all
+    clients.  ``closest`` is the ruling of the policy that should get the rules.
+    """
+    flow, *other_flows = flows
+    client_selector = _replica_selector(flow.source, evidence)
+    server_selector = _server_selector(flow, service, evidence)
+    if flow.direction == "ingress":
+        own_selector, peer_selector = server_selector, client_selector
+    else:
+        own_selector, peer_selector = client_selector, server_selector
+
+    if from_anywhere:
+        rules = [{"ports": _ports(flow)}]
+    else:
+        rules = [_rule(flow, peer_selector, evidence)]
+    for other in other_flows:
+        rules.append(_rule(other, _replica_selector(other.peer, evidence), evidence))
+    if not own_selector or not all(rules):
+        return ""
+
+    new_policy = _new_policy(flow, own_selector, rules)
+    existing = evidence.get(closest.kind, closest.name, closest.namespace)
+    if existing and _selects_no_other_pods(existing, new_policy, evidence):
+        return _add_rules(existing, flow.direction, rules)
+    manifest = json.dumps(new_policy, separators=(",", ":"))
+    return f"{Command('echo', (manifest,))} | kubectl create -f -"
 
 
 def _stable_labels(pod: Object) -> Object:
     return {key: value for key, value in pod_labels(pod).items() if key not in _GENERATED}
 
 
-def _selector(end: End, evidence: Evidence) -> Object | None:
+def _replica_selector(end: End, evidence: Evidence) -> Object | None:
     """Return a selector for only a pod and its replicas; None if its labels are not specific."""
     labels = _stable_labels(dict(end.pod or {}))
-    pods = selected("Pod", end.namespace, {"matchLabels": labels}, evidence)
-    is_specific = labels and all(_stable_labels(each) == labels for each in pods)
-    return {"matchLabels": labels} if is_specific else None
+    if not labels:
+        return None
+    selector = {"matchLabels": labels}
+    for pod in selected("Pod", end.namespace, selector, evidence):
+        if _stable_labels(pod) != labels:
+            return None
+    return selector
 
 
-def admit(
-    flows: Sequence[Flow], closest: Ruling, service: Object | None, evidence: Evidence, to_all: bool
-) -> str:
-    """Return the command that admits flows of one pod, or "".
-
-    The first one stands for all pods of its ``service``, and with ``to_all`` for all clients.
-    """
-    first = flows[0]
-    client, server = _selector(first.source, evidence), _selector(first.destination, evidence)
-    if first.destination.pod and (labels := dig(service, "spec", "selector")):
-        # A new policy would isolate those of the Service's pods that none selects yet.
-        pods = selected("Pod", first.destination.namespace, {"matchLabels": labels}, evidence)
-        is_uniform = len({frozenset(_stable_labels(each).items()) for each in pods}) == 1
-        server = {"matchLabels": labels} if is_uniform or first.direction == "egress" else server
-    own, other = (server, client) if first.direction == "ingress" else (client, server)
-    rules = [_rule(first, other, evidence, to_all)]
-    rules += (_rule(each, _selector(each.peer, evidence), evidence) for each in flows[1:])
-    return _with_rules(first, own, rules, closest, evidence) if own and all(rules) else ""
+def _server_selector(flow: Flow, service: Object | None, evidence: Evidence) -> Object | None:
+    """Return a selector for all pods of a flow's Service, or else for the server's replicas."""
+    server = flow.destination
+    service_labels = dig(service, "spec", "selector")
+    if not server.pod or not service_labels:
+        return _replica_selector(server, evidence)
+    selector = {"matchLabels": service_labels}
+    if flow.direction == "egress":
+        return selector
+    # If the Service has different pods, a new policy could isolate some that none selects yet.
+    pods = selected("Pod", server.namespace, selector, evidence)
+    label_sets = {frozenset(_stable_labels(pod).items()) for pod in pods}
+    if len(label_sets) == 1:
+        return selector
+    return _replica_selector(server, evidence)
 
 
-def _rule(flow: Flow, pods: Object | None, evidence: Evidence, to_all: bool = False) -> Object:
-    """Return the rule for a flow, whose peer has the selector ``pods``; empty if there is none."""
-    port, peer, is_ingress = flow.destination.port, flow.peer, flow.direction == "ingress"
+def _ports(flow: Flow) -> list[Object]:
+    """Return the ``ports`` of a rule for a flow; DNS gets both of its protocols."""
+    port = flow.destination.port
     protocols = ("UDP", "TCP") if port == DNS_PORT else (flow.protocol.upper(),)
-    rule: Object = {"ports": [{"protocol": each, "port": port} for each in protocols]}
-    if to_all:
-        return rule
-    # Other clients can have the same labels, or be masqueraded to the address of a node.
-    if not port or (peer.pod and not pods) or (is_ingress and node_at(peer.ip, evidence)):
+    return [{"protocol": protocol, "port": port} for protocol in protocols]
+
+
+def _rule(flow: Flow, peer_selector: Object | None, evidence: Evidence) -> Object:
+    """Return the rule that admits only a flow's peer to its port; it is empty if none does."""
+    peer = flow.peer
+    if not flow.destination.port:
+        # Only a rule for all ports would admit a ping.
         return {}
-    entry: Object = {"podSelector": pods} if pods else {"ipBlock": {"cidr": host_prefix(peer.ip)}}
-    if pods and peer.namespace != flow.own.namespace:
-        entry["namespaceSelector"] = {
-            "matchLabels": {"kubernetes.io/metadata.name": peer.namespace}
-        }
-    return {flow.preposition: [entry], **rule}
+    if flow.direction == "ingress" and node_at(peer.ip, evidence):
+        # Other clients can be masqueraded to the address of a node.
+        return {}
+
+    entry: Object
+    if peer_selector:
+        entry = {"podSelector": peer_selector}
+        if peer.namespace != flow.own.namespace:
+            entry["namespaceSelector"] = {"matchLabels": {_NAMESPACE_LABEL: peer.namespace}}
+    elif peer.pod:
+        # Its labels do not identify the pod, and its address will change.
+        return {}
+    else:
+        entry = {"ipBlock": {"cidr": host_prefix(peer.ip)}}
+    return {flow.preposition: [entry], "ports": _ports(flow)}
 
 
-def _with_rules(
-    flow: Flow, own: Object, rules: list[Object], closest: Ruling, evidence: Evidence
-) -> str:
-    """Add rules to the closest policy, or create one if that is also for other pods."""
-    direction, namespace = flow.direction, flow.own.namespace
-    spec = {"podSelector": own, "policyTypes": [direction.capitalize()], direction: rules}
+def _new_policy(flow: Flow, pod_selector: Object, rules: list[Object]) -> Object:
+    """Return a NetworkPolicy with a name such as ``allow-client-to-web-80-tcp-ingress``."""
     ends = re.sub("[^a-z0-9]+", "-", f"allow-{flow.source.name}-to-{flow.destination.name}")
-    name = f"{ends[:_MAX_NAME_CHARACTERS]}-{flow.destination.port}-{flow.protocol}-{direction}"
-    new = {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
-    policy = evidence.get(closest.kind, closest.name, closest.namespace)
-    selector = dig(policy, "spec", "podSelector")
-    pods = map(pod_labels, selected("Pod", namespace, selector, evidence))
-    if not (policy and selector and all(Policy(new).selects(namespace, each) for each in pods)):
-        new = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", **new}
-        return f"{Command('echo', (json.dumps(new, separators=(',', ':')),))} | kubectl create -f -"
+    name = f"{ends[:_MAX_NAME_CHARACTERS]}-{flow.destination.port}-{flow.protocol}-{flow.direction}"
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": name, "namespace": flow.own.namespace},
+        "spec": {
+            "podSelector": pod_selector,
+            "policyTypes": [flow.direction.capitalize()],
+            flow.direction: rules,
+        },
+    }
+
+
+def _selects_no_other_pods(existing: Object, new_policy: Object, evidence: Evidence) -> bool:
+    """Return whether an existing policy is only for pods that the new policy would select too."""
+    selector = dig(existing, "spec", "podSelector")
+    if not selector:
+        # It also selects all future pods of the namespace.
+        return False
+    new = Policy(new_policy)
+    pods = selected("Pod", new.namespace, selector, evidence)
+    return all(new.selects(new.namespace, pod_labels(pod)) for pod in pods)
+
+
+def _add_rules(policy: Object, direction: str, rules: list[Object]) -> str:
+    """Return the command that adds rules to a policy."""
     if not items(policy, "spec", direction):
         return patch(policy, "networkpolicy", ("spec", direction), rules)
-    return " && ".join(patch(policy, "networkpolicy", ("spec", direction, "-"), e) for e in rules)
+    end_of_list = ("spec", direction, "-")
+    return " && ".join(patch(policy, "networkpolicy", end_of_list, rule) for rule in rules)

@@ -1,5 +1,17 @@
-"""Explains failures of Services, their pods and Ingresses from the API's objects.
+"""Explains failures of Services, their pods, Ingresses and Gateways from the API's objects.
 
-A request needs a Service's ``addresses``, a node that forwards its ``traffic``, ``endpoints``,
-ready ``pods`` and their ``listeners``.  ``checks`` examines all objects without a probe.
+A request passes these stages, and each has its modules:
+
+1. It is sent to an address and a port of a Service: ``addresses`` and ``wrong_ports``.  For a load
+   balancer's address, see ``traffic``.
+2. The Service has endpoints: ``endpoints``.  If it has none, the cause is in its selector
+   (``selector_mistakes``), in the ``workloads``, or in ``pods`` and their ``containers``.
+3. A server listens at the endpoint: ``target_ports`` and ``listeners``, which read ``sockets``.
+
+An HTTP proxy adds a stage in front: ``ingresses``, ``ingress_backends``, ``gateways`` and
+``proxy_pods``.  ``port_remedies`` writes the commands that correct a Service's port, and ``checks``
+examines all objects for ``podwire diagnose``.
+
+Most functions return a ``Finding``, or None if their stage is not the cause.  Causes and remedies
+have no final period yet, so that callers can extend them; ``objects.punctuated`` adds it.
 """

@@ -1,4 +1,8 @@
-"""Finds the problems of Services, pods and Ingresses without a probe."""
+"""Finds the problems of Services, pods and Ingresses for ``podwire diagnose``, without a probe.
+
+A trace explains whatever made its probe fail.  Here, no client has failed, so states that a healthy
+cluster also has are omitted, such as a starting pod, or are only notes, such as an idle Service.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +21,12 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.selectors import selected
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
-from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
-from podwire.emulator.diagnosis.core.services.ingresses import backend_mismatch, class_problem
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.ingress_backends import backend_mismatch
+from podwire.emulator.diagnosis.core.services.ingresses import class_problem
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
 from podwire.emulator.diagnosis.core.services.proxy_pods import is_needed
+from podwire.emulator.diagnosis.core.services.target_ports import port_problem
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
 from podwire.emulator.kube.apimachinery.objects import items, namespace_of
 from podwire.emulator.userland.ingress.core.routes import routes_of
@@ -30,10 +36,12 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
-# The checks of the DNS layer cover this Service and its pods.
+# ``dns/server.py`` checks this Service and its pods.
 _CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
+# A new container whose probe was refused fewer times may just not be listening yet.
 _REFUSALS_AT_START: Final = 3
-_OF_SELECTORS: Final = (FindingKind.SELECTOR_MISMATCH, FindingKind.SELECTOR_NAMESPACE)
+_NO_MATCHING_POD: Final = (FindingKind.SELECTOR_MISMATCH, FindingKind.SELECTOR_NAMESPACE)
+# The reasons for which a Service may lack endpoints on purpose.
 _IDLE: Final = (
     FindingKind.SCALED_TO_ZERO,
     FindingKind.NO_SELECTOR,
@@ -45,67 +53,100 @@ _NOT_REPORTED: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 
 def check(evidence: Evidence) -> list[Finding]:
     """Return the problems of Services, pods and Ingresses, one of each kind per object."""
-    found: dict[tuple[str, Subject], Finding] = {}
-    for each in _problems(evidence):
-        if each is not None and each.kind not in _NOT_REPORTED:
-            key = each.kind, each.subject
-            if key not in found or found[key].is_note:
-                found[key] = each
-    return [*map(punctuated, found.values())]
+    problems = [
+        *check_balancers(evidence),
+        *_check_services(evidence),
+        *_check_pods(evidence),
+        *_check_ingresses(evidence),
+    ]
+    distinct: dict[tuple[FindingKind, Subject], Finding] = {}
+    for finding in problems:
+        if finding.kind in _NOT_REPORTED:
+            continue
+        key = (finding.kind, finding.subject)
+        # An idle workload can be a note for one Service, and a finding for another.
+        if key not in distinct or distinct[key].is_note:
+            distinct[key] = finding
+    return list(map(punctuated, distinct.values()))
 
 
-def _problems(evidence: Evidence) -> Iterator[Finding | None]:
-    yield from check_balancers(evidence)
-    dns_pods = set()
+def _check_services(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the problems of all Services except that of cluster DNS."""
     for service in evidence.all("Service"):
         if subject("Service", service) == _CLUSTER_DNS:
-            dns_pods = {subject("Pod", pod) for pod in selected_pods(service, evidence)}
-        else:
-            for each in filter(None, _of_service(service, evidence)):
-                yield replace(each, is_note=_is_valid(each, service, evidence))
-    for pod in evidence.all("Pod"):
-        problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
-        if problem and not (
-            problem.kind == FindingKind.POD_PROBE and _is_warming_up(pod, evidence)
-        ):
-            yield problem
-    for ingress in evidence.all("Ingress"):
-        yield class_problem(ingress, evidence)
-        yield from (backend_mismatch(each, evidence) for each in routes_of(ingress))
+            continue
+        for finding in filter(None, _check_service(service, evidence)):
+            # Requests fail if an Ingress or a route sends them to an idle Service.
+            is_note = _is_idle(finding, service, evidence) and not is_needed(service, evidence)
+            yield replace(finding, is_note=is_note)
 
 
-def _is_valid(found: Finding, service: Object, evidence: Evidence) -> bool:
-    """Whether a Service may lack endpoints on purpose; not if an Ingress or a route needs it."""
-    selector = {"matchLabels": service["spec"].get("selector")}
-    jobs = selected("CronJob", namespace_of(service), selector, evidence)
-    is_idle = found.kind in _IDLE or (found.kind in _OF_SELECTORS and any(jobs))
-    return is_idle and not is_needed(service, evidence)
-
-
-def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
-    """Whether a pod's probes may fail only because its server has not started yet."""
-    statuses = items(pod, "status", "containerStatuses")
-    is_first_run = all("running" in each["state"] and not each["restartCount"] for each in statuses)
-    if not statuses or not is_first_run:
-        return False
-    if not all(each.get("started", True) for each in statuses):
-        return True
-    failures = events_of(pod, evidence, "Unhealthy")
-    return bool(failures) and all(
-        "refused" in each.get("message", "") and each.get("count", 1) < _REFUSALS_AT_START
-        for each in failures
-    )
-
-
-def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
+def _check_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
+    """Yield the result of each check of a Service, which is None if the check passes."""
     if not ports_of(service):
         yield why_no_endpoints(service, evidence)
     for port in ports_of(service):
-        # A headless Service's port is often a placeholder.
         if is_headless(service):
+            # Its port is often a placeholder, on which nothing has to listen.
             yield why_no_endpoints(service, evidence, port)
-        else:  # a walk does not find a closed port that a policy hides
+        else:
+            # The simulated connections do not find a closed port that a policy hides.
             yield port_problem(service, port, evidence)
-        for each in endpoints_of(service, port, evidence):
-            if is_within(each.ip, evidence.pod_cidr) or is_within(each.ip, evidence.service_cidr):
-                yield invalid_endpoint(service, each.ip, evidence)
+        for endpoint in endpoints_of(service, port, evidence):
+            # Without a probe, nothing is known about addresses outside the cluster's ranges.
+            ip = endpoint.ip
+            if is_within(ip, evidence.pod_cidr) or is_within(ip, evidence.service_cidr):
+                yield invalid_endpoint(service, ip, evidence)
+
+
+def _is_idle(finding: Finding, service: Object, evidence: Evidence) -> bool:
+    """Return whether a finding shows only that a Service's pods are not meant to run now."""
+    if finding.kind in _NO_MATCHING_POD:
+        # A CronJob has no pods between its runs.
+        selector = {"matchLabels": service["spec"].get("selector")}
+        return any(selected("CronJob", namespace_of(service), selector, evidence))
+    return finding.kind in _IDLE
+
+
+def _check_pods(evidence: Evidence) -> Iterator[Finding]:
+    """Yield why pods are not ready, except those of cluster DNS."""
+    dns_pods = set()
+    if dns_service := evidence.get(*_CLUSTER_DNS):
+        dns_pods = {subject("Pod", pod) for pod in selected_pods(dns_service, evidence)}
+    for pod in evidence.all("Pod"):
+        finding = why_not_ready(pod, evidence)
+        if finding is None or finding.subject in dns_pods:
+            continue
+        if finding.kind == FindingKind.POD_PROBE and _is_warming_up(pod, evidence):
+            continue
+        yield finding
+
+
+def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
+    """Return whether a pod's probes may fail only because its server has not started yet."""
+    statuses = items(pod, "status", "containerStatuses")
+    if not statuses or not all(map(_is_in_first_run, statuses)):
+        return False
+    # ``started`` is false until the startup probe succeeds, whose failures are expected.
+    if not all(status.get("started", True) for status in statuses):
+        return True
+    failures = events_of(pod, evidence, "Unhealthy")
+    return bool(failures) and all(map(_is_early_refusal, failures))
+
+
+def _is_in_first_run(status: Object) -> bool:
+    return "running" in status["state"] and not status["restartCount"]
+
+
+def _is_early_refusal(event: Object) -> bool:
+    return "refused" in event.get("message", "") and event.get("count", 1) < _REFUSALS_AT_START
+
+
+def _check_ingresses(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the Ingresses that no controller serves, or that name a wrong backend."""
+    for ingress in evidence.all("Ingress"):
+        if finding := class_problem(ingress, evidence):
+            yield finding
+        for route in routes_of(ingress):
+            if finding := backend_mismatch(route, evidence):
+                yield finding

@@ -1,4 +1,7 @@
-"""Connects the diagnosis with the reasons of Gateway API's core."""
+"""Turns the reasons for which Gateways and their routes fail into findings.
+
+``kube/gateway`` evaluates the objects of Gateway API, and describes each problem as a ``Reason``.
+"""
 
 from __future__ import annotations
 
@@ -13,26 +16,33 @@ from podwire.emulator.kube.gateway.references import GatewaySnapshot
 from podwire.emulator.kube.gateway.reports import reported
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from collections.abc import Sequence
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.reasons import Reason
+    from podwire.emulator.kube.client.resource import Resource
 
 
 def world_of(evidence: Evidence) -> GatewaySnapshot:
-    """Return the objects that decide how Gateways route; call it through ``derived``."""
-    return GatewaySnapshot(
-        lambda each: evidence.all(each.kind) or evidence.all(f"{each.kind}.{each.group}")
-    )
+    """Return the objects that decide how Gateways route; call it through ``Evidence.derived``."""
+
+    def list_objects(resource: Resource) -> Sequence[Object]:
+        # The evidence has built-in resources by their kind, and custom ones with their group.
+        return evidence.all(resource.kind) or evidence.all(f"{resource.kind}.{resource.group}")
+
+    return GatewaySnapshot(list_objects)
 
 
 def gateway_finding(reason: Reason, evidence: Evidence) -> Finding:
-    """Return the finding for a reason, or the cause behind a Service without endpoints."""
-    found = replace(finding_of("", reason), depth=Depth.SERVICE)
-    service = evidence.get(*found.subject) if found.subject.kind == "Service" else None
-    return punctuated((service and why_no_endpoints(service, evidence)) or found)
+    """Return the finding for a reason; if a Service has no endpoints, return the cause of that."""
+    finding = replace(finding_of(node="", reason=reason), depth=Depth.SERVICE)
+    if finding.subject.kind == "Service" and (service := evidence.get(*finding.subject)):
+        finding = why_no_endpoints(service, evidence) or finding
+    return punctuated(finding)
 
 
 def check_gateways(evidence: Evidence) -> list[Finding]:
     """Return each Gateway, listener and route that has a false condition or no controller."""
-    found = reported(evidence.objects, evidence.derived(world_of))
-    return [gateway_finding(each, evidence) for each in found]
+    reasons = reported(evidence.objects, evidence.derived(world_of))
+    return [gateway_finding(reason, evidence) for reason in reasons]

@@ -1,229 +1,223 @@
-"""Explains why an Ingress does not serve a request."""
+"""Explains why an Ingress has no controller or no address, or does not serve a request.
+
+The explanations assume ingress-nginx.  For problems behind the controller, see
+``ingress_backends``.
+"""
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.typos import similar
-from podwire.emulator.diagnosis.core.finding import (
-    Depth,
-    Finding,
-    FindingKind,
-    Subject,
-    with_effect,
-)
-from podwire.emulator.diagnosis.core.objects import (
-    container_ports,
-    external_addresses,
-    label,
-    listed,
-    patch,
-    ports_of,
-    selected_pods,
-    services_named,
-    show,
-    similar_service,
-    subject,
-)
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, with_effect
+from podwire.emulator.diagnosis.core.objects import external_addresses, label, listed, subject
 from podwire.emulator.diagnosis.core.selectors import pod_labels
-from podwire.emulator.diagnosis.core.services.endpoints import port_problem, why_no_endpoints
+from podwire.emulator.diagnosis.core.services.addresses import about_address
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.ingress_backends import (
+    about_ingress,
+    why_backend_fails,
+)
 from podwire.emulator.diagnosis.core.services.traffic import unassigned
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.ingress.core.routes import (
-    PROTOCOL,
-    Route,
     arguments_of,
     is_controller,
     routes_at,
     routes_of,
     wanted_class,
 )
-from podwire.emulator.userland.ingress.core.rules import DEFAULT_CLASS, PREFIX, is_ours, options_of
+from podwire.emulator.userland.ingress.core.rules import DEFAULT_CLASS, is_ours, options_of
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
-    from podwire.emulator.kube.counterfactuals import Path
+    from podwire.emulator.userland.ingress.core.routes import Route
 
-_CONTROLLER: Final = "k8s.io/ingress-nginx"
-_GATEWAY_ERRORS: Final = (502, 503, 504)
+# The ``spec.controller`` of ingress-nginx's IngressClass.
+_INGRESS_NGINX: Final = "k8s.io/ingress-nginx"
+# The statuses with which a proxy reports that its backend has failed.
+_BACKEND_ERRORS: Final = (
+    HTTPStatus.BAD_GATEWAY,
+    HTTPStatus.SERVICE_UNAVAILABLE,
+    HTTPStatus.GATEWAY_TIMEOUT,
+)
 
 
-def _controllers(evidence: Evidence) -> Entries:
-    """Index the pods of ingress-nginx by their arguments."""
-    pods = filter(is_controller, evidence.all("Pod"))
-    return ((word.removesuffix("=true"), pod) for pod in pods for word in arguments_of(pod))
-
-
-def _about(
-    kind: FindingKind, ingress: Object, cause: str, remedy: str, path: Path = (), value: object = ""
-) -> Finding:
-    """Return a finding whose command sets a field to a value, or without one shows the Ingress."""
-    if value:
-        remedy += f": {patch(ingress, 'ingress', path, value)}"
-    else:
-        remedy += f"; see: {show(ingress, 'ingress')}"
-    return Finding(kind, Depth.SERVICE, cause, remedy, subject("Ingress", ingress))
+def _has_address(ingress: Object) -> bool:
+    return bool(items(ingress, "status", "loadBalancer", "ingress"))
 
 
 def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
     """Explain why no controller serves an Ingress; None if one may."""
-    is_published = bool(items(ingress, "status", "loadBalancer", "ingress"))
-    if is_published and "ingressClassName" not in ingress["spec"]:
+    if _may_be_served(ingress, evidence):
         return None
-    classes = evidence.all("IngressClass")
     wanted = wanted_class(ingress)
-    known = [name_of(each) for each in classes]
-    controllers = {dig(each, "spec", "controller") for each in classes}
-    flag = f"--ingress-class={wanted}" if wanted else "--watch-ingress-without-class"
-    if evidence.find(_controllers, flag) or any(
-        is_ours(ingress, classes, e, "") for e in controllers
-    ):
-        return None
-    why = f"it has no ingressClassName, and no IngressClass has {DEFAULT_CLASS}=true"
     if wanted:
-        why = f"its class {wanted} does not exist"
-    cause = f"No controller serves Ingress {label(ingress)}: {why}"
-    cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
-    choice = similar(wanted, known) or (known[0] if len(controllers) == 1 else "")
-    remedy = f"Set ingressClassName to {choice}" if choice else "Name the class of a controller"
-    path = "spec", "ingressClassName"
-    return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy, path, choice)
+        reason = f"its class {wanted} does not exist"
+    else:
+        reason = f"it has no ingressClassName, and no IngressClass has {DEFAULT_CLASS}=true"
+    classes = list(map(name_of, evidence.all("IngressClass")))
+    cause = (
+        f"No controller serves Ingress {label(ingress)}: {reason}; "
+        f"the cluster has {listed(classes) or 'no IngressClass'}"
+    )
+
+    correct_class = similar(wanted, classes)
+    if not correct_class and len(_class_controllers(evidence)) == 1:
+        # All classes lead to the same controller.
+        correct_class = classes[0]
+    advice = "Name the class of a controller"
+    if correct_class:
+        advice = f"Set ingressClassName to {correct_class}"
+    return about_ingress(
+        FindingKind.INGRESS_CLASS,
+        ingress,
+        cause,
+        advice,
+        path=("spec", "ingressClassName"),
+        value=correct_class,
+    )
+
+
+def _may_be_served(ingress: Object, evidence: Evidence) -> bool:
+    """Return whether an Ingress has the class of a controller, or a controller takes it anyway."""
+    if _has_address(ingress) and "ingressClassName" not in ingress["spec"]:
+        return True
+    if wanted := wanted_class(ingress):
+        flag = f"--ingress-class={wanted}"
+    else:
+        flag = "--watch-ingress-without-class"
+    if evidence.find(_index_controller_flags, flag):
+        return True
+    classes = evidence.all("IngressClass")
+    controllers = _class_controllers(evidence)
+    return any(is_ours(ingress, classes, controller, class_name="") for controller in controllers)
+
+
+def _class_controllers(evidence: Evidence) -> set[str]:
+    """Return the controllers that the IngressClasses name."""
+    classes = evidence.all("IngressClass")
+    return {dig(ingress_class, "spec", "controller") for ingress_class in classes}
+
+
+def _index_controller_flags(evidence: Evidence) -> Entries:
+    """Index the pods of ingress-nginx by their arguments, with ``--flag=true`` as ``--flag``."""
+    for pod in filter(is_controller, evidence.all("Pod")):
+        for argument in arguments_of(pod):
+            yield argument.removesuffix("=true"), pod
 
 
 def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     """Explain why no controller has published an address for an Ingress."""
-    if items(ingress, "status", "loadBalancer", "ingress"):
+    if _has_address(ingress):
         return None
-    if found := class_problem(ingress, evidence):
-        return found
-    cause = f"Ingress {label(ingress)} has no address"
-    named = evidence.get("IngressClass", ingress["spec"].get("ingressClassName", ""))
-    if named and (controller := dig(named, "spec", "controller")) != _CONTROLLER:
-        cause += f": the controller {controller} of its class {name_of(named)} has published none"
-        return _about(FindingKind.INGRESS_CLASS, ingress, cause, "Install it, or use another class")
-    for service in evidence.find(entrances, None):
-        if found := why_no_endpoints(service, evidence) or unassigned(service, evidence):
-            return with_effect(found, cause)
+    if finding := class_problem(ingress, evidence):
+        return finding
+    symptom = f"Ingress {label(ingress)} has no address"
+
+    ingress_class = evidence.get("IngressClass", ingress["spec"].get("ingressClassName", ""))
+    controller = dig(ingress_class, "spec", "controller")
+    if ingress_class and controller != _INGRESS_NGINX:
+        cause = (
+            f"{symptom}: the controller {controller} of its class {name_of(ingress_class)} "
+            "has published none"
+        )
+        advice = "Install it, or use another class"
+        return about_ingress(FindingKind.INGRESS_CLASS, ingress, cause, advice)
+
+    # ingress-nginx publishes the address of its own Service.
+    for service in evidence.derived(controller_services):
+        if finding := why_no_endpoints(service, evidence) or unassigned(service, evidence):
+            return with_effect(finding, symptom)
         if not external_addresses(service):
-            cause += f": its controller's Service {label(service)} has no load balancer address"
+            cause = (
+                f"{symptom}: its controller's Service {label(service)} has no load balancer address"
+            )
             remedy = "Set loadBalancerPool in the cluster file, or use that Service's node port"
             about = subject("Ingress", ingress)
             return Finding(FindingKind.INGRESS_ADDRESS, Depth.SERVICE, cause, remedy, about)
     return None
 
 
-def entrances(evidence: Evidence) -> Entries:
-    """Index the Services of ingress-nginx by their subjects, and all of them by None."""
+def controller_services(evidence: Evidence) -> list[Object]:
+    """Return the Services in front of ingress-nginx; call it through ``Evidence.derived``."""
+    services = []
     for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
-        for each in evidence.all("Service") if is_controller(workload["spec"]["template"]) else ():
-            is_selected = service_selects(each["spec"].get("selector"), pod_labels(workload))
-            if is_selected and namespace_of(each) == namespace_of(workload):
-                yield from ((None, each), (subject("Service", each), each))
-
-
-def existing_backend(route: Route, evidence: Evidence) -> tuple[Object, Object] | None:
-    wanted = route.backend.get("service") or {}
-    service = evidence.get("Service", wanted.get("name", ""), namespace_of(route.ingress)) or {}
-    ports = (each for each in ports_of(service) if route.port in (each.get("name"), each["port"]))
-    return next(((service, each) for each in ports), None)
-
-
-def backend_mismatch(route: Route, evidence: Evidence) -> Finding | None:
-    """Explain that a route's backend does not exist, or declares another protocol."""
-    if (backend := existing_backend(route, evidence)) is None:
-        return _missing_backend(route, evidence)
-    service, port = backend
-    if not route.uses_tls:
-        return None
-    declared = (e for pod in selected_pods(service, evidence)[:1] for e in container_ports(pod))
-    target = port.get("targetPort")
-    names = [e.get("name") for e in declared if target in (e.get("name"), e["containerPort"])]
-    if "http" not in (port.get("appProtocol"), *names) and target != 80:
-        return None
-    return _plain(route, f"port {port['port']} of Service {label(service)} is for plain HTTP")
-
-
-def _plain(route: Route, why: str) -> Finding:
-    cause = (
-        f"Ingress {label(route.ingress)} has the annotation {PREFIX}{PROTOCOL}: HTTPS, but {why}"
-    )
-    path = "metadata", "annotations", PREFIX + PROTOCOL
-    return _about(FindingKind.INGRESS_BACKEND, route.ingress, cause, "Use plain HTTP", path, "HTTP")
-
-
-def why_tls_is_used(service: Object, evidence: Evidence) -> Finding | None:
-    """Explain why the controller starts TLS with a Service that replies in plain text."""
-    for route in (route for each in evidence.all("Ingress") for route in routes_of(each)):
-        if route.uses_tls and service in (existing_backend(route, evidence) or ()):
-            return _plain(route, f"Service {label(service)} replies in plain text")
-    return None
-
-
-def _missing_backend(route: Route, evidence: Evidence) -> Finding | None:
-    """Explain that a route's Service, or the port of that Service, does not exist."""
-    ingress, wanted = route.ingress, route.backend.get("service")
-    if not wanted:
-        return None
-    name, namespace, kind = wanted["name"], namespace_of(ingress), FindingKind.INGRESS_BACKEND
-    service = evidence.get("Service", name, namespace)
-    if service is None:
-        cause = f"Ingress {label(ingress)} sends to Service {name}, which does not exist"
-        near = similar_service(name, namespace, evidence)
-        if others := services_named(name, evidence):
-            cause, near = f"{cause} in its namespace; there is one in {namespace_of(others[0])}", ""
-        cause += f"; there is a Service {near}" if near else ""
-        path = (*route.field, "service", "name")
-        return _about(kind, ingress, cause, "Correct the backend", path, near)
-    if not (ports := ports_of(service)):
-        return None
-    has = listed(f"{e['port']} ({e['name']})" if e.get("name") else e["port"] for e in ports)
-    cause = (
-        f"Ingress {label(ingress)} sends to port {route.port} of Service {name}, "
-        f"which has only {has}"
-    )
-    meant = [
-        each["port"] for each in ports if each.get("targetPort") == route.port or not ports[1:]
-    ]
-    remedy = f"Set the backend's port to {listed(meant) or 'one of these'}"
-    value = {"number": meant[0]} if len(meant) == 1 else None
-    return _about(kind, ingress, cause, remedy, (*route.field, "service", "port"), value)
-
-
-def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
-    if (backend := existing_backend(route, evidence)) is None:
-        return _missing_backend(route, evidence)
-    found = port_problem(*backend, evidence)
-    return found and with_effect(found, f"Ingress {label(route.ingress)} cannot reach its backend")
+        if not is_controller(workload["spec"]["template"]):
+            continue
+        for service in evidence.all("Service"):
+            is_selected = service_selects(service["spec"].get("selector"), pod_labels(workload))
+            if is_selected and namespace_of(service) == namespace_of(workload):
+                services.append(service)
+    return services
 
 
 def why_request_failed(host: str, path: str, status: int, evidence: Evidence) -> Finding | None:
-    """Explain the error status with which the Ingress controller responded to a request."""
-    ingresses = sorted(evidence.all("Ingress"), key=lambda e: e["metadata"]["creationTimestamp"])
-    routes, host = [route for each in ingresses for route in routes_of(each)], host.lower()
-    hosts, candidates = [each.host for each in routes], routes_at(routes, host)
-    served = [each for each in candidates if not class_problem(each.ingress, evidence)]
+    """Explain the error status with which the Ingress controller responded to a request.
+
+    Return None if the backend itself may have sent the status.
+    """
+    host = host.lower()
     path = path.partition("?")[0] or "/"
-    matching = [each for each in served if each.matches(path)]
-    options = (options_of(each.ingress) for each in served)
-    if any(each.get("use-regex") or each.get("rewrite-target") for each in options):
-        # The paths are regular expressions, so the route is certain only if it is the only one.
-        is_certain = len(served) == 1 and status in _GATEWAY_ERRORS
-        return _backend_problem(served[0], evidence) if is_certain else None
-    if matching:
-        route = max(matching, key=lambda each: (len(each.path), each.path_type == "Exact"))
-        return _backend_problem(route, evidence) if status in _GATEWAY_ERRORS else None
-    if status != 404:
+    all_routes = _routes_by_age(evidence)
+    host_routes = routes_at(all_routes, host)
+    served = [route for route in host_routes if not class_problem(route.ingress, evidence)]
+
+    if any(map(_has_regex_paths, served)):
+        # They are not evaluated here, so the request's route is only known if it is the only one.
+        if len(served) == 1 and status in _BACKEND_ERRORS:
+            return why_backend_fails(served[0], evidence)
         return None
-    if unserved := next((each for each in candidates if each.matches(path)), None):
-        return class_problem(unserved.ingress, evidence)
-    if candidates:
-        ingress = candidates[0].ingress
-        paths = listed(f"{each.path} ({each.path_type})" for each in candidates)
-        cause = f"Ingress {label(ingress)} has no rule for the path {path} of {host}, only {paths}"
-        remedy = "Request one of these paths, or add a rule"
-        return _about(FindingKind.INGRESS_PATH, ingress, cause, remedy)
+    if matching := [route for route in served if route.matches(path)]:
+        if status in _BACKEND_ERRORS:
+            return why_backend_fails(max(matching, key=_precedence), evidence)
+        return None
+    if status != HTTPStatus.NOT_FOUND:
+        return None
+
+    for route in host_routes:
+        # No served route matches, so this one has no controller.
+        if route.matches(path):
+            return class_problem(route.ingress, evidence)
+    if host_routes:
+        return _no_rule_for_path(host, path, host_routes)
+    return _no_rule_for_host(host, all_routes)
+
+
+def _routes_by_age(evidence: Evidence) -> list[Route]:
+    """Return all routes, those of the oldest Ingress first, because that one wins a conflict."""
+    ingresses = list(evidence.all("Ingress"))
+    ingresses.sort(key=lambda ingress: ingress["metadata"]["creationTimestamp"])
+    routes: list[Route] = []
+    for ingress in ingresses:
+        routes += routes_of(ingress)
+    return routes
+
+
+def _has_regex_paths(route: Route) -> bool:
+    """Return whether a route's Ingress makes all paths of its host regular expressions."""
+    options = options_of(route.ingress)
+    return bool(options.get("use-regex") or options.get("rewrite-target"))
+
+
+def _precedence(route: Route) -> tuple[int, bool]:
+    """Rank matching routes: the longest path wins, and among equal ones an exact match."""
+    return len(route.path), route.path_type == "Exact"
+
+
+def _no_rule_for_path(host: str, path: str, host_routes: list[Route]) -> Finding:
+    ingress = host_routes[0].ingress
+    paths = listed(f"{route.path} ({route.path_type})" for route in host_routes)
+    cause = f"Ingress {label(ingress)} has no rule for the path {path} of {host}, only {paths}"
+    advice = "Request one of these paths, or add a rule"
+    return about_ingress(FindingKind.INGRESS_PATH, ingress, cause, advice)
+
+
+def _no_rule_for_host(host: str, all_routes: list[Route]) -> Finding:
     cause = f"No Ingress has a rule for the host {host}"
-    cause += f"; there are rules for {listed(hosts)}" if hosts else ""
+    if all_routes:
+        cause += f"; there are rules for {listed(route.host for route in all_routes)}"
     remedy = "Request a host that has a rule, or add one; see: kubectl get ingresses -A"
-    return Finding(FindingKind.INGRESS_HOST, Depth.SERVICE, cause, remedy, Subject("Address", host))
+    return about_address(FindingKind.INGRESS_HOST, host, cause, remedy)

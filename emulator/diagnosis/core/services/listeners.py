@@ -9,6 +9,7 @@ from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
+    containers_of,
     endpoints_of,
     label,
     listed,
@@ -16,93 +17,145 @@ from podwire.emulator.diagnosis.core.objects import (
     protocol_of,
     subject,
 )
-from podwire.emulator.diagnosis.core.services.pods import (
-    LOAD_IMAGE,
-    container_statuses,
-    why_not_ready,
+from podwire.emulator.diagnosis.core.services.containers import LOAD_IMAGE, container_statuses
+from podwire.emulator.diagnosis.core.services.pods import why_not_ready
+from podwire.emulator.diagnosis.core.services.sockets import (
+    bound_to,
+    is_closed,
+    listeners_at,
+    wrong_family,
 )
-from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at, wrong_family
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.node_state import Listener
 
-
-# A failing probe or gate does not close a port.
+# A failing probe or readiness gate makes a pod unready, but does not close a port.
 _ONLY_UNREADY: Final = (FindingKind.POD_PROBE, FindingKind.POD_PROBE_FAMILY, FindingKind.POD_GATE)
 
 
 def owner_of(ip: str, evidence: Evidence) -> str:
-    """Name the pod or the machine that has an address."""
-    pod = evidence.pods_by_address.get(ip)
-    return f"pod {label(pod)}" if pod else evidence.owners[ip].node
+    """Name the pod or the machine that has an address: "pod web-1" or "node-0"."""
+    if pod := evidence.pods_by_address.get(ip):
+        return f"pod {label(pod)}"
+    return evidence.owners[ip].node
 
 
 def listens_on(ip: str, port: int, evidence: Evidence) -> str:
-    """Describe the open ports of an address; first ``port``, if another protocol has it."""
-    found = sorted(
-        (e["port"] != port, e["protocol"], e["port"]) for e in listeners_at(ip, evidence)
-    )
-    shown = listed(f"{number}/{protocol.upper()}" for _, protocol, number in found)
-    return f"{owner_of(ip, evidence)} listens on {shown or 'no port'}"
+    """Describe the open ports of an address in a clause; ``port`` is listed first if it is open."""
+
+    def order(listener: Listener) -> tuple[bool, str, int]:
+        return listener["port"] != port, listener["protocol"], listener["port"]
+
+    listeners = sorted(listeners_at(ip, evidence), key=order)
+    ports = listed(f"{entry['port']}/{entry['protocol'].upper()}" for entry in listeners)
+    return f"{owner_of(ip, evidence)} listens on {ports or 'no port'}"
 
 
 def why_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding:
-    """Return the reason why a port is closed, for which ``is_closed`` is true."""
-    bound = [
-        e for e in listeners_at(ip, evidence) if (e["protocol"], e["port"]) == (protocol, port)
-    ]
-    pod, node = evidence.pods_by_address.get(ip), evidence.owners[ip].node
-    owner, what = owner_of(ip, evidence), f"{protocol.upper()} port {port}"
-    so = f"port {port} is closed on its IPv{version_of(ip)} address {ip}"
-    if wrong := wrong_family(ip, port, bound):
-        kind, remedy = FindingKind.LISTENER_FAMILY, wrong[1]
-        cause = f"The server in {owner} {wrong[0]}"
-    elif bound:
-        kind = FindingKind.LISTENER_ADDRESS
-        cause = f"The server in {owner} listens on {listed(e['address'] for e in bound)} only"
-        remedy = f"Bind the server to {ANY_ADDRESS[version_of(ip)]}"
-    elif pod and (image := missing_image(pod, port)):
-        kind, so = FindingKind.STAND_IN, f"nothing listens on {what}"
-        cause = f"Pod {label(pod)} runs a stand-in for the unavailable image {image}"
-        remedy = f"{LOAD_IMAGE} and recreate the pod, or use a built-in image"
-    elif pod and (problem := why_not_ready(pod, evidence)) and problem.kind not in _ONLY_UNREADY:
-        return problem
+    """Return the reason why a port is closed; call it only if ``is_closed`` is true."""
+    if bound := bound_to(port, protocol, listeners_at(ip, evidence)):
+        return _bound_elsewhere(ip, port, bound, evidence)
+
+    port_text = f"{protocol.upper()} port {port}"
+    if pod := evidence.pods_by_address.get(ip):
+        if image := missing_image(pod, port):
+            cause = f"Pod {label(pod)} runs a stand-in for the unavailable image {image}"
+            remedy = f"{LOAD_IMAGE} and recreate the pod, or use a built-in image"
+            stand_in = _about_owner(FindingKind.STAND_IN, ip, cause, remedy, evidence)
+            return causing(stand_in, f"nothing listens on {port_text}")
+        pod_problem = why_not_ready(pod, evidence)
+        if pod_problem and pod_problem.kind not in _ONLY_UNREADY:
+            return pod_problem
+
+    owner = owner_of(ip, evidence)
+    cause = f"Nothing listens on {port_text} of {owner} ({ip}); {listens_on(ip, port, evidence)}"
+    remedy = f"Start a server on port {port}, or use an open port"
+    return _about_owner(FindingKind.NO_LISTENER, ip, cause, remedy, evidence)
+
+
+def _bound_elsewhere(ip: str, port: int, bound: list[Listener], evidence: Evidence) -> Finding:
+    """Explain a port whose sockets are bound to other addresses than ``ip``."""
+    server = f"The server in {owner_of(ip, evidence)}"
+    version = version_of(ip)
+    if mismatch := wrong_family(ip, port, bound):
+        kind = FindingKind.LISTENER_FAMILY
+        cause = f"{server} {mismatch.predicate}"
+        remedy = mismatch.remedy
     else:
-        kind, so = FindingKind.NO_LISTENER, ""
-        cause = f"Nothing listens on {what} of {owner} ({ip}); {listens_on(ip, port, evidence)}"
-        remedy = f"Start a server on port {port}, or use an open port"
+        kind = FindingKind.LISTENER_ADDRESS
+        addresses = listed(listener["address"] for listener in bound)
+        cause = f"{server} listens on {addresses} only"
+        remedy = f"Bind the server to {ANY_ADDRESS[version]}"
+    finding = _about_owner(kind, ip, cause, remedy, evidence)
+    return causing(finding, f"port {port} is closed on its IPv{version} address {ip}")
+
+
+def _about_owner(
+    kind: FindingKind, ip: str, cause: str, remedy: str, evidence: Evidence
+) -> Finding:
+    """Return a finding about the pod or the node that has an address."""
+    pod = evidence.pods_by_address.get(ip)
+    node = evidence.owners[ip].node
     about = subject("Pod", pod) if pod else Subject("Node", node)
-    return causing(Finding(kind, Depth.WORKLOAD, cause, remedy, about, node=node), so)
+    return Finding(kind, Depth.WORKLOAD, cause, remedy, about, node=node)
 
 
 def missing_image(pod: Object, port: int) -> str:
-    """Return the image of a running stand-in that might have served the port; empty if none."""
-    stand_ins = {
-        each["name"]
-        for each in container_statuses(pod)
-        if each.get("imageID", "").endswith(STAND_IN_DIGEST) and "running" in each.get("state", {})
-    }
-    containers = [*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers")]
-    declaring = [
-        c for c in containers if any(e["containerPort"] == port for e in items(c, "ports"))
-    ]
-    return next((e["image"] for e in declaring or containers if e["name"] in stand_ins), "")
+    """Return the unavailable image that might have served a port of a pod, or "".
+
+    With ``--images unknown=stand-in``, an idle program runs in place of such an image.  If some
+    containers declare the port, only those count.
+    """
+    stand_ins = {status["name"] for status in container_statuses(pod) if _runs_stand_in(status)}
+    containers = containers_of(pod)
+    declaring = [container for container in containers if _declares(container, port)]
+    for container in declaring or containers:
+        if container["name"] in stand_ins:
+            return str(container["image"])
+    return ""
+
+
+def _runs_stand_in(status: Object) -> bool:
+    is_running = "running" in status.get("state", {})
+    return is_running and status.get("imageID", "").endswith(STAND_IN_DIGEST)
+
+
+def _declares(container: Object, number: int) -> bool:
+    return any(port["containerPort"] == number for port in items(container, "ports"))
 
 
 def headless_port(service: Object, exchange: Exchange, evidence: Evidence) -> Finding | None:
-    """Explain that a client used the port of a headless Service instead of its targetPort."""
-    ip, number, protocol = exchange.address, exchange.port, exchange.protocol
-    ports = (e for e in ports_of(service) if (e["port"], protocol_of(e)) == (number, protocol))
-    targets = (
-        e.port for port in ports for e in endpoints_of(service, port, evidence) if e.ip == ip
-    )
-    target = next((each for each in targets if not is_closed(ip, each, protocol, evidence)), None)
-    if target is None or not is_headless(service):
+    """Explain that a client used the port of a headless Service instead of its targetPort.
+
+    The name of such a Service resolves to its pods, so nothing translates the port.
+    """
+    if not is_headless(service):
         return None
-    cause = f"Service {label(service)} is headless"
-    so = f"it does not map port {number} to its targetPort; {listens_on(ip, target, evidence)}"
-    remedy = f"Connect to {name_of(service)}:{target}, or give the Service a ClusterIP"
-    return causing(about_service(FindingKind.HEADLESS_PORT, service, cause, remedy), so)
+    target_port = _open_target_port(service, exchange, evidence)
+    if target_port is None:
+        return None
+    finding = about_service(
+        FindingKind.HEADLESS_PORT,
+        service,
+        cause=f"Service {label(service)} is headless",
+        remedy=f"Connect to {name_of(service)}:{target_port}, or give the Service a ClusterIP",
+    )
+    open_ports = listens_on(exchange.address, target_port, evidence)
+    consequence = f"it does not map port {exchange.port} to its targetPort; {open_ports}"
+    return causing(finding, consequence)
+
+
+def _open_target_port(service: Object, exchange: Exchange, evidence: Evidence) -> int | None:
+    """Return the open port of the addressed pod to which the Service maps the probed port."""
+    ip, protocol = exchange.address, exchange.protocol
+    for port in ports_of(service):
+        if (port["port"], protocol_of(port)) != (exchange.port, protocol):
+            continue
+        for endpoint in endpoints_of(service, port, evidence):
+            if endpoint.ip == ip and not is_closed(ip, endpoint.port, protocol, evidence):
+                return endpoint.port
+    return None

@@ -1,4 +1,8 @@
-"""Explains why a pod is not ready."""
+"""Explains why a pod is not ready.
+
+``why_not_ready`` tries the possible causes from the most fundamental one, the pod's node, to the
+last step of its start, the readiness gates.  ``containers`` examines the single containers.
+"""
 
 from __future__ import annotations
 
@@ -17,9 +21,13 @@ from podwire.emulator.diagnosis.core.objects import (
     machine_of,
     subject,
 )
-from podwire.emulator.diagnosis.core.services.sockets import wrong_family
+from podwire.emulator.diagnosis.core.services.containers import (
+    PodProblem,
+    container_problem,
+    container_statuses,
+)
 from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
-from podwire.emulator.kube.client.meta import is_deleting, key_of, pod_ips
+from podwire.emulator.kube.client.meta import is_deleting, key_of
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -29,18 +37,10 @@ if TYPE_CHECKING:
 TRANSIENT: Final = frozenset(
     (FindingKind.POD_STARTING, FindingKind.POD_TERMINATING, FindingKind.POD_FINISHED)
 )
-_PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
-LOAD_IMAGE: Final = (
-    "Load the image with 'podwire images load', set 'images: {source: local}' in the cluster file"
-)
-_STARTING: Final = ("", "ContainerCreating", "PodInitializing")
-
-# A finding's kind, what follows the pod's name in its cause, and its remedy.
-_Problem = tuple[FindingKind, str, str]
 
 
 def is_ready(pod: Object) -> bool:
-    """Whether a pod is ready and not terminating."""
+    """Return whether a pod is ready and not terminating."""
     return is_true(pod, "Ready") and not is_deleting(pod)
 
 
@@ -52,220 +52,165 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
     if is_ready(pod):
         return None
     node = machine_of(pod["spec"].get("nodeName", ""), evidence)
-    wait = kubectl("wait --for=condition=Ready", pod, "pod")
-    kind, text, remedy = (
+    problem = (
         _node_problem(pod, node, evidence)
-        or _lifecycle_problem(pod)
+        or _end_of_life(pod)
+        or _unschedulable(pod)
         or _lost_sandbox(pod, node, evidence)
-        or _container_problem(pod, evidence)
+        or _injected_fault(pod, evidence)
+        or container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
-        or _gate_problem(pod)
-        or (FindingKind.POD_STARTING, "is still starting", f"Wait for it: {wait}")
+        or _closed_readiness_gate(pod)
+        or _still_starting(pod)
     )
-    cause = f"Pod {label(pod)} {text}"
-    return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod), node=node)
+    cause = f"Pod {label(pod)} {problem.predicate}"
+    about = subject("Pod", pod)
+    return Finding(problem.kind, Depth.WORKLOAD, cause, problem.remedy, about, node=node)
 
 
-def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
+def _node_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | None:
+    """Explain a pod whose node is down, not ready or missing."""
     if not node or is_finished(pod):
         return None
     if node in evidence.silent:
-        text = f"is on {node}, which is down"
-        return FindingKind.POD_NODE_DOWN, text, f"Restore {node}, or run the pod on another node"
-    registered = evidence.get("Node", pod["spec"]["nodeName"])
-    if registered is None:
-        text = f"is assigned to the node {node}, which does not exist"
-        remedy = "Recreate the pod with a nodeName from: kubectl get nodes"
-        return FindingKind.POD_NODE_MISSING, text, remedy
-    ready = condition(registered, "Ready")
+        return PodProblem(
+            FindingKind.POD_NODE_DOWN,
+            f"is on {node}, which is down",
+            f"Restore {node}, or run the pod on another node",
+        )
+    node_object = evidence.get("Node", pod["spec"]["nodeName"])
+    if node_object is None:
+        return PodProblem(
+            FindingKind.POD_NODE_MISSING,
+            f"is assigned to the node {node}, which does not exist",
+            "Recreate the pod with a nodeName from: kubectl get nodes",
+        )
+    ready = condition(node_object, "Ready")
     if ready.get("status", "True") != "True":
-        text = f"is on {node}, which is not ready: {quoted(ready.get('message', 'no status'))}"
-        remedy = f"Check the node: {kubectl('describe', registered, 'node')}"
-        return FindingKind.POD_NODE_DOWN, text, remedy
+        return PodProblem(
+            FindingKind.POD_NODE_DOWN,
+            f"is on {node}, which is not ready: {quoted(ready.get('message', 'no status'))}",
+            f"Check the node: {kubectl('describe', node_object, 'node')}",
+        )
     return None
 
 
-def _lifecycle_problem(pod: Object) -> _Problem | None:
-    describe = kubectl("describe", pod, "pod")
+def _end_of_life(pod: Object) -> PodProblem | None:
+    """Explain a pod that is terminating, was rejected or has finished."""
     if "deletionTimestamp" in pod["metadata"]:
-        remedy = "Wait for its replacement, or create one"
-        return FindingKind.POD_TERMINATING, "is terminating", remedy
+        return PodProblem(
+            FindingKind.POD_TERMINATING, "is terminating", "Wait for its replacement, or create one"
+        )
     if dig(pod, "status", "reason") == "SysctlForbidden":
-        why = pod["status"].get("message", "").removeprefix("Pod was rejected: ")
-        remedy = (
-            "Remove the sysctl from its securityContext; a privileged init container can set it"
-        )
-        # A workload's rejected pods remain after it has been corrected.
-        kind = (
-            FindingKind.POD_FINISHED
-            if pod["metadata"].get("ownerReferences")
-            else FindingKind.POD_REJECTED
-        )
-        return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
+        return _forbidden_sysctl(pod)
     if is_finished(pod):
-        how = pod["status"].get("message") or pod["status"]["phase"]
-        text = f"has finished ({quoted(how)}) and will not be restarted"
-        return FindingKind.POD_FINISHED, text, f"Find out why, then recreate it: {describe}"
-    scheduled = condition(pod, "PodScheduled")
-    if scheduled.get("status") == "False":
-        why = scheduled.get("message", "no node fits").partition(" preemption:")[0]
-        why = why.partition(" no new claims")[0]
-        remedy = f"Change its requirements or the nodes; see: {describe}"
-        return FindingKind.POD_UNSCHEDULABLE, f"cannot be scheduled: {quoted(why)}", remedy
+        outcome = pod["status"].get("message") or pod["status"]["phase"]
+        return PodProblem(
+            FindingKind.POD_FINISHED,
+            f"has finished ({quoted(outcome)}) and will not be restarted",
+            f"Find out why, then recreate it: {kubectl('describe', pod, 'pod')}",
+        )
     return None
 
 
-def container_statuses(pod: Object) -> list[Object]:
-    """Return the statuses of a pod's containers, those of init containers first."""
-    return [
-        *items(pod, "status", "initContainerStatuses"),
-        *items(pod, "status", "containerStatuses"),
-    ]
+def _forbidden_sysctl(pod: Object) -> PodProblem:
+    """Explain a pod that the kubelet has rejected because of a sysctl."""
+    kind = FindingKind.POD_REJECTED
+    if pod["metadata"].get("ownerReferences"):
+        # A workload's rejected pods remain after it has been corrected, so they are no fault.
+        kind = FindingKind.POD_FINISHED
+    message = pod["status"].get("message", "").removeprefix("Pod was rejected: ")
+    return PodProblem(
+        kind,
+        f"was rejected by the kubelet: {quoted(message)}",
+        "Remove the sysctl from its securityContext; a privileged init container can set it",
+    )
 
 
-def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
-    key = key_of(pod)
+def _unschedulable(pod: Object) -> PodProblem | None:
+    """Explain a pod for which the scheduler finds no node."""
+    scheduled = condition(pod, "PodScheduled")
+    if scheduled.get("status") != "False":
+        return None
+    message = scheduled.get("message", "no node fits")
+    # The scheduler appends what else it has tried, which does not explain the failure.
+    for appendix in (" preemption:", " no new claims"):
+        message = message.partition(appendix)[0]
+    return PodProblem(
+        FindingKind.POD_UNSCHEDULABLE,
+        f"cannot be scheduled: {quoted(message)}",
+        f"Change its requirements or the nodes; see: {kubectl('describe', pod, 'pod')}",
+    )
+
+
+def _lost_sandbox(pod: Object, node: str, evidence: Evidence) -> PodProblem | None:
+    """Explain containers that the kubelet has killed for a new sandbox, which it cannot create."""
+    if not has_lost_sandbox(pod):
+        return None
+    message = last_warning(pod, evidence, "FailedCreatePodSandBox")
+    return _sandbox_failure(pod, node, message) if message else None
+
+
+def _injected_fault(pod: Object, evidence: Evidence) -> PodProblem | None:
+    """Explain a pod whose containers a fault has crashed, frozen or slowed down."""
     for active in evidence.topology.faults:
         fault = active.fault
-        if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
-            text = f"has an injected fault: {fault}"
-            return FindingKind.POD_FAULT, text, str(suggest("heal", fault.place))
-    inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
-    specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
-    for status in container_statuses(pod):
-        spec = specs.get(status["name"])
-        if spec is None or status.get("ready"):
+        if not isinstance(fault, ProcessFault) or fault.pods is None:
             continue
-        is_init = spec["name"] in inits and spec.get("restartPolicy") != "Always"
-        what = f"its {'init ' if is_init else ''}container {spec['name']}"
-        logs = str(kubectl("logs", pod, "", "-c", spec["name"]))
-        problem = (
-            _exited(pod, spec, status, what)
-            or _not_created(pod, spec, status, what)
-            or _probe_failure(pod, spec, status, evidence)
-            or _crash(status, what, logs, is_init=is_init)
-        )
-        if problem:
-            return problem
-        if is_init and dig(status, "state", "running") is not None:
-            remedy = f"Read its log: {logs}"
-            return FindingKind.POD_STARTING, f"is waiting for {what} to finish", remedy
+        addresses_by_pod = dict(active.pods)
+        if key_of(pod) in addresses_by_pod:
+            remedy = str(suggest("heal", fault.place))
+            return PodProblem(FindingKind.POD_FAULT, f"has an injected fault: {fault}", remedy)
     return None
 
 
-def _exited(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
-    ended = dig(status, "state", "terminated")
-    policy = spec.get("restartPolicy") or pod["spec"].get("restartPolicy", "Always")
-    if not ended or policy == "Always" or (policy == "OnFailure" and ended["exitCode"]):
-        return None
-    text = f"is not ready: {what} has ended with exit code {ended['exitCode']}"
-    return FindingKind.POD_FINISHED, text, "Recreate the pod with restartPolicy Always"
-
-
-def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
-    waiting = dig(status, "state", "waiting") or {}
-    reason = waiting.get("reason", "")
-    if reason in _PULL_ERRORS:
-        text = f"cannot pull the image {spec.get('image')} ({reason})"
-        remedy = (
-            f"{LOAD_IMAGE}, or use a stand-in with 'podwire up --images unknown=stand-in'; "
-            f"if the name is wrong, see the built-in ones: podwire images"
-        )
-        return FindingKind.POD_IMAGE, text, remedy
-    if reason not in (*_STARTING, "CrashLoopBackOff"):
-        text = f"cannot start {what}: {quoted(waiting.get('message', reason))}"
-        remedy = f"Correct the pod or create what it needs; see: {kubectl('describe', pod, 'pod')}"
-        return FindingKind.POD_CONFIGURATION, text, remedy
-    return None
-
-
-def _crash(status: Object, what: str, logs: str, *, is_init: bool) -> _Problem | None:
-    ended = dig(status, "state", "terminated") or dig(status, "lastState", "terminated")
-    # One restart, after which the container runs, is not a crash loop.
-    has_recovered = dig(status, "state", "running") is not None and status["restartCount"] < 2
-    if not ended or has_recovered or (is_init and not ended["exitCode"]):
-        return None
-    # The kubelet reports this reason for the containers that ended with their node.
-    if ended.get("reason") == "Unknown":
-        text = f"is starting again: {what} ended when its node restarted"
-        return FindingKind.POD_STARTING, text, "Wait for the kubelet to restart it"
-    code, detail = ended["exitCode"], ended.get("message") or ended.get("reason", "Error")
-    text = f"keeps crashing: {what} ends with exit code {code} ({quoted(detail)})"
-    remedy = f"Read its log: {logs}" if code else "Give the container a command that keeps running"
-    return FindingKind.POD_CRASH, text, remedy
-
-
-def _probe_failure(
-    pod: Object, spec: Object, status: Object, evidence: Evidence
-) -> _Problem | None:
-    message = last_warning(pod, evidence, "Unhealthy", part=spec["name"])
-    head, _, output = message.partition(" probe failed:")
-    kind = head.lower()
-    probe = spec.get(f"{kind}Probe")
-    is_running = dig(status, "state", "running") is not None
-    # A container that exits by itself also fails its probes.
-    was_killed = "probe" in last_warning(pod, evidence, "Killing", part=spec["name"])
-    if not probe or not (is_running or was_killed):
-        return None
-    if kind == "readiness" and was_killed and not is_running:
-        kind = "liveness" if "livenessProbe" in spec else "startup"
-        probe, output = spec.get(f"{kind}Probe") or probe, ""
-    state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
-    action = probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc") or {}
-    target = f"'{quoted(' '.join(items(probe, 'exec', 'command')))}'"
-    if action:
-        target = f"of {action['path']} on" if "path" in action else "of"
-        target += f" port {action['port']}"
-    text = f"{state}: its {kind} probe {target} fails"
-    text += f" ({quoted(output)})" if output.strip() else ""
-    owner = evidence.owners.get(dig(pod, "status", "podIP") or "")
-    if "connection refused" in output and owner and action and not action.get("host"):
-        named = {each.get("name"): each["containerPort"] for each in items(spec, "ports")}
-        port = named.get(action["port"], action["port"])
-        listeners = *owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())
-        bound = [e for e in listeners if (e["protocol"], e["port"]) == ("tcp", port)]
-        # Probes use the primary address, whichever version is being examined.
-        if wrong := wrong_family(pod_ips(pod)[0], port, bound):
-            return FindingKind.POD_PROBE_FAMILY, f"{text}, because the server {wrong[0]}", wrong[1]
-    remedy = f"Correct the {kind}Probe of container {spec['name']}, or the server"
-    return FindingKind.POD_PROBE, text, remedy
-
-
-def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
+def _setup_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | None:
+    """Explain a pod whose volumes or sandbox the kubelet cannot set up."""
+    # Events outlive their cause.  An address of its own, or a container that has started, shows
+    # that the setup has succeeded since.
     if dig(pod, "status", "podIP") and not pod["spec"].get("hostNetwork"):
         return None
-    if any("waiting" not in each.get("state", {}) for each in container_statuses(pod)):
+    if any("waiting" not in status.get("state", {}) for status in container_statuses(pod)):
         return None
     message = last_warning(pod, evidence, "FailedCreatePodSandBox", "FailedMount")
+    if not message:
+        return None
     if "sandbox" in message:
         return _sandbox_failure(pod, node, message)
-    if message:
-        describe = kubectl("describe", pod, "pod")
-        text = f"cannot mount a volume: {quoted(message)}"
-        return FindingKind.POD_VOLUME, text, f"Create what the volume refers to; see: {describe}"
+    return PodProblem(
+        FindingKind.POD_VOLUME,
+        f"cannot mount a volume: {quoted(message)}",
+        f"Create what the volume refers to; see: {kubectl('describe', pod, 'pod')}",
+    )
+
+
+def _sandbox_failure(pod: Object, node: str, message: str) -> PodProblem:
+    """Describe the failure in an event ``FailedCreatePodSandBox`` by its innermost error."""
+    # The errors of the CNI plugin and of the container runtime follow these words.
+    for wrapper in ("failed (add): ", "container init: "):
+        message = message.rpartition(wrapper)[2]
+    return PodProblem(
+        FindingKind.POD_SANDBOX,
+        f"cannot get a network sandbox on {node}: {quoted(message)}",
+        f"Correct the error, which is shown in full by: {kubectl('describe', pod, 'pod')}",
+    )
+
+
+def _closed_readiness_gate(pod: Object) -> PodProblem | None:
+    """Explain a pod whose containers are ready, but one of whose readiness gates is not."""
+    if not is_true(pod, "ContainersReady"):
+        return None
+    for gate in items(pod, "spec", "readinessGates"):
+        name = gate["conditionType"]
+        if not is_true(pod, name):
+            return PodProblem(
+                FindingKind.POD_GATE,
+                f"is not ready: its readiness gate {name} is not True",
+                "Set the condition in the pod's status, or remove the gate",
+            )
     return None
 
 
-def _lost_sandbox(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
-    """Explain containers that the kubelet has killed for a new sandbox, which it cannot create."""
-    if has_lost_sandbox(pod) and (message := last_warning(pod, evidence, "FailedCreatePodSandBox")):
-        return _sandbox_failure(pod, node, message)
-    return None
-
-
-def _sandbox_failure(pod: Object, node: str, message: str) -> _Problem:
-    why = message.rpartition("failed (add): ")[2].rpartition("container init: ")[2]
-    text = f"cannot get a network sandbox on {node}: {quoted(why)}"
-    remedy = f"Correct the error, which is shown in full by: {kubectl('describe', pod, 'pod')}"
-    return FindingKind.POD_SANDBOX, text, remedy
-
-
-def _gate_problem(pod: Object) -> _Problem | None:
-    if is_true(pod, "ContainersReady"):
-        for gate in items(pod, "spec", "readinessGates"):
-            name = gate["conditionType"]
-            if not is_true(pod, name):
-                text = f"is not ready: its readiness gate {name} is not True"
-                remedy = "Set the condition in the pod's status, or remove the gate"
-                return FindingKind.POD_GATE, text, remedy
-    return None
+def _still_starting(pod: Object) -> PodProblem:
+    wait = kubectl("wait --for=condition=Ready", pod, "pod")
+    return PodProblem(FindingKind.POD_STARTING, "is still starting", f"Wait for it: {wait}")

@@ -1,45 +1,95 @@
-"""Finds the pods that serve Ingresses and Gateways, and the backends that they need."""
+"""Finds the pods that serve Ingresses and Gateways, and the backends that they need.
+
+The cluster's objects prove that these connections are wanted.  So a policy that blocks one, or a
+backend without pods, is a fault even though no client has failed yet.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.diagnosis.core.objects import endpoints_of, ports_of, subject
+from podwire.emulator.diagnosis.core.objects import endpoints_of, ports_of
 from podwire.emulator.diagnosis.core.services.gateways import world_of
-from podwire.emulator.diagnosis.core.services.ingresses import entrances, existing_backend
+from podwire.emulator.diagnosis.core.services.ingress_backends import Backend, existing_backend
+from podwire.emulator.diagnosis.core.services.ingresses import controller_services
 from podwire.emulator.kube.gateway.entrances import proxies_of
 from podwire.emulator.kube.gateway.tables import backends_of, tables_of
 from podwire.emulator.userland.ingress.core.routes import is_controller, routes_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 
-def proxies(evidence: Evidence) -> list[tuple[str, set[str], list[tuple[Object, Object]]]]:
-    """Return a name, the pods' addresses and the backends, for Ingresses and each Gateway."""
-    routes = (route for each in evidence.all("Ingress") for route in routes_of(each))
-    ports = [*filter(None, (existing_backend(each, evidence) for each in routes))]
-    pods, world = evidence.pods_by_address, evidence.derived(world_of)
-    found = [("An Ingress", {ip for ip in pods if is_controller(pods[ip])}, ports)]
+class _Proxy(NamedTuple):
+    """The pods of ingress-nginx or of one Gateway, and the backends of their routes."""
+
+    # The subject of a sentence: "An Ingress" or "A Gateway".
+    sender: str
+    pod_addresses: set[str]
+    backends: list[Backend]
+
+
+class Dependency(NamedTuple):
+    """The reason why a proxy needs an endpoint: ``sender`` sends requests to its ``service``."""
+
+    sender: str
+    service: Object
+
+
+def _proxies(evidence: Evidence) -> list[_Proxy]:
+    """Return one proxy for all Ingresses, and one for each Gateway."""
+    return [_ingress_proxy(evidence), *_gateway_proxies(evidence)]
+
+
+def _ingress_proxy(evidence: Evidence) -> _Proxy:
+    addresses = {ip for ip, pod in evidence.pods_by_address.items() if is_controller(pod)}
+    route_backends = []
+    for ingress in evidence.all("Ingress"):
+        for route in routes_of(ingress):
+            if backend := existing_backend(route, evidence):
+                route_backends.append(backend)
+    return _Proxy("An Ingress", addresses, route_backends)
+
+
+def _gateway_proxies(evidence: Evidence) -> Iterator[_Proxy]:
+    world = evidence.derived(world_of)
     for table in tables_of(world):
-        valid = (each for _, each in backends_of(table) if not each.problem)
-        services = ((evidence.get("Service", e.name, e.namespace) or {}, e.port) for e in valid)
-        ports = [(each, p) for each, port in services for p in ports_of(each) if p["port"] == port]
-        found.append(("A Gateway", proxies_of(world, table.gateway) & pods.keys(), ports))
-    return found
+        route_backends = []
+        for _, reference in backends_of(table):
+            service = evidence.get("Service", reference.name, reference.namespace)
+            if reference.problem or service is None:
+                continue
+            for port in ports_of(service):
+                if port["port"] == reference.port:
+                    route_backends.append(Backend(service, port))
+        addresses = proxies_of(world, table.gateway) & evidence.pods_by_address.keys()
+        yield _Proxy("A Gateway", addresses, route_backends)
 
 
-def backends(evidence: Evidence) -> dict[str, dict[tuple[str, int], tuple[str, Object]]]:
-    """Return, by a proxy's address and an endpoint, what sends requests to which Service."""
-    found: dict[str, dict[tuple[str, int], tuple[str, Object]]] = {}
-    for name, addresses, ports in evidence.derived(proxies):
-        own = {(e.ip, e.port): (name, b[0]) for b in ports for e in endpoints_of(*b, evidence)}
-        found |= {each: found.get(each, {}) | own for each in sorted(addresses)}
-    return found
+def backends(evidence: Evidence) -> dict[str, dict[tuple[str, int], Dependency]]:
+    """Return the endpoints that each proxy pod needs; call it through ``Evidence.derived``.
+
+    The outer key is the address of the pod, and the inner one the endpoint's address and port.
+    """
+    by_pod: dict[str, dict[tuple[str, int], Dependency]] = {}
+    for proxy in evidence.derived(_proxies):
+        dependencies = {}
+        for service, port in proxy.backends:
+            for endpoint in endpoints_of(service, port, evidence):
+                dependencies[endpoint.ip, endpoint.port] = Dependency(proxy.sender, service)
+        for address in sorted(proxy.pod_addresses):
+            # One pod can serve several Gateways, and Ingresses too.
+            by_pod.setdefault(address, {}).update(dependencies)
+    return by_pod
 
 
 def is_needed(service: Object, evidence: Evidence) -> bool:
-    """Whether a Service is the backend of an Ingress or a Gateway, or leads to ingress-nginx."""
-    is_entrance = evidence.all("Ingress") and evidence.find(entrances, subject("Service", service))
-    ports = (each for _, _, own in evidence.derived(proxies) for each in own)
-    return bool(is_entrance) or any(each is service for each, _ in ports)
+    """Return whether a Service is a proxy's backend, or leads to ingress-nginx that is in use."""
+    if evidence.all("Ingress") and service in evidence.derived(controller_services):
+        return True
+    for proxy in evidence.derived(_proxies):
+        if any(backend.service is service for backend in proxy.backends):
+            return True
+    return False

@@ -1,8 +1,12 @@
-"""The ports on which pods and machines listen."""
+"""Reads the ports on which pods and machines listen from the state that their nodes report.
+
+Nodes see only the sockets of emulated programs.  A pod without any listener may therefore run a
+real container, and the ports that it declares are then the best guess.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.objects import container_ports, ports_of, protocol_of
@@ -10,10 +14,18 @@ from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import Listener
+
+
+class WrongFamily(NamedTuple):
+    """A server that accepts only the other IP version."""
+
+    # Continues "the server", as in "listens on 0.0.0.0 for IPv4 only".
+    predicate: str
+    remedy: str
 
 
 def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
@@ -22,72 +34,105 @@ def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
     return owner.namespace["listeners"] if owner else []
 
 
+def bound_to(port: int, protocol: str, listeners: Iterable[Listener]) -> list[Listener]:
+    """Return the listeners that are bound to a port, on any address."""
+    wanted = (protocol, port)
+    return [entry for entry in listeners if (entry["protocol"], entry["port"]) == wanted]
+
+
 def is_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> bool:
-    """Whether a pod or machine has the address, and no socket that accepts the port."""
-    return ip in evidence.owners and not any(
-        (each["protocol"], each["port"]) == (protocol, port) and _accepts(each, ip)
-        for each in listeners_at(ip, evidence)
-    )
+    """Return whether a pod or machine has the address, but no socket that accepts the port."""
+    if ip not in evidence.owners:
+        return False
+    bound = bound_to(port, protocol, listeners_at(ip, evidence))
+    return not any(_accepts(listener, ip) for listener in bound)
 
 
 def _accepts(listener: Listener, ip: str) -> bool:
+    """Return whether a socket accepts packets to an address of its network namespace."""
     if listener["address"] == "::":
+        # Without IPV6_V6ONLY, the IPv6 wildcard also accepts IPv4.
         return version_of(ip) == 6 or not listener.get("v6only")
     return listener["address"] in (ip, ANY_ADDRESS[version_of(ip)])
 
 
-def wrong_family(ip: str, port: int, bound: Sequence[Listener]) -> tuple[str, str] | None:
-    """Return what a port's sockets do and the remedy, if they serve only the other IP version."""
-    version, other = (6, 4) if version_of(ip) == 6 else (4, 6)
-    if any(_accepts(e, ip) for e in bound) or all(
-        e["address"] != ANY_ADDRESS[other] for e in bound
-    ):
+def wrong_family(ip: str, port: int, bound: Sequence[Listener]) -> WrongFamily | None:
+    """Describe the sockets of a port if they accept all addresses of only the other IP version."""
+    if any(_accepts(listener, ip) for listener in bound):
         return None
-    remedy = f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}"
-    return f"listens on {ANY_ADDRESS[other]} for IPv{other} only", remedy
+    version = version_of(ip)
+    other_version = 4 if version == 6 else 6
+    other_wildcard = ANY_ADDRESS[other_version]
+    if not any(listener["address"] == other_wildcard for listener in bound):
+        return None
+    return WrongFamily(
+        predicate=f"listens on {other_wildcard} for IPv{other_version} only",
+        remedy=f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}",
+    )
 
 
 def open_ports(ip: str, protocol: str, evidence: Evidence) -> list[int]:
-    """Return the ports that have a listener in a namespace, on any of its addresses."""
-    ports = {each["port"] for each in listeners_at(ip, evidence) if each["protocol"] == protocol}
-    return sorted(ports)
+    """Return the ports that have a listener in an address's namespace, on any of its addresses."""
+    listeners = listeners_at(ip, evidence)
+    return sorted({entry["port"] for entry in listeners if entry["protocol"] == protocol})
 
 
-def _declared(pod: Object, protocol: str) -> dict[int, str]:
-    ports = (each for each in container_ports(pod) if protocol_of(each) == protocol)
-    return {each["containerPort"]: each.get("name", "") for each in ports}
+def _declared_ports(pod: Object, protocol: str) -> dict[int, str]:
+    """Return the names of the ports that a pod declares, by number; an unnamed one has ""."""
+    names = {}
+    for port in container_ports(pod):
+        if protocol_of(port) == protocol:
+            names[port["containerPort"]] = port.get("name", "")
+    return names
 
 
-def _own_ports(pod: Object, protocol: str, evidence: Evidence) -> set[int]:
+def _served_ports(pod: Object, protocol: str, evidence: Evidence) -> set[int]:
     """Return the ports of a pod's servers; those that it declares if its sockets are unknown."""
-    ip, declared = dig(pod, "status", "podIP") or "", {*_declared(pod, protocol)}
+    ip = dig(pod, "status", "podIP") or ""
+    declared = set(_declared_ports(pod, protocol))
     if not listeners_at(ip, evidence):
         return declared
-    ports = {
-        e for e in open_ports(ip, protocol, evidence) if not is_closed(ip, e, protocol, evidence)
-    }
-    # The node's own servers are in the same namespace.
-    return ports & declared if dig(pod, "spec", "hostNetwork") else ports
+    bound = open_ports(ip, protocol, evidence)
+    reachable = {port for port in bound if not is_closed(ip, port, protocol, evidence)}
+    if dig(pod, "spec", "hostNetwork"):
+        # The node's own servers are in the same network namespace.
+        return reachable & declared
+    return reachable
 
 
-def _target(pod: Object, port: Object) -> int | str:
-    numbers = {name: each for each, name in _declared(pod, protocol_of(port)).items()}
+def _target_port(pod: Object, port: Object) -> int | str:
+    """Return the number to which a Service's port maps in a pod, or a name that the pod lacks."""
+    declared = _declared_ports(pod, protocol_of(port))
+    numbers_by_name = {name: number for number, name in declared.items()}
     target: int | str = port.get("targetPort") or port["port"]
-    return numbers.get(str(target), target)
+    return numbers_by_name.get(str(target), target)
 
 
 def serves(pod: Object, port: Object, evidence: Evidence) -> bool:
-    """Whether a pod has a server on the targetPort of a Service's port."""
-    return _target(pod, port) in _own_ports(pod, protocol_of(port), evidence)
+    """Return whether a pod has a server on the targetPort of a Service's port."""
+    return _target_port(pod, port) in _served_ports(pod, protocol_of(port), evidence)
 
 
 def server_ports(service: Object, port: Object, pod: Object, evidence: Evidence) -> list[int]:
-    """Return the ports of a pod for which a Service's port can be meant."""
+    """Return the ports of a pod that may be the right targetPort of a Service's port.
+
+    They have a server, and no other port of the Service leads to them.  If one has the same name
+    as the Service's port, it is the only result.
+    """
     protocol = protocol_of(port)
-    declared = _declared(pod, protocol)
-    others = (e for e in ports_of(service) if e is not port and protocol_of(e) == protocol)
-    free = _own_ports(pod, protocol, evidence) - {_target(pod, each) for each in others}
-    if _target(pod, port) in declared.keys() - free:
-        free -= {*declared}  # that server is down, and these ports have other purposes
-    named = {each for each in free if declared.get(each) == port.get("name", "-")}
-    return sorted(named or free)
+    candidates = _served_ports(pod, protocol, evidence)
+    for other in ports_of(service):
+        if other is not port and protocol_of(other) == protocol:
+            candidates -= {_target_port(pod, other)}
+
+    declared = _declared_ports(pod, protocol)
+    target = _target_port(pod, port)
+    if target in declared and target not in candidates:
+        # The declared server is down, and the other declared ports have other purposes.
+        candidates -= set(declared)
+
+    if "name" in port:
+        same_name = [number for number in candidates if declared.get(number) == port["name"]]
+        if same_name:
+            return sorted(same_name)
+    return sorted(candidates)

@@ -1,4 +1,10 @@
-"""Asks MetalLB's controllers why a Service's address is pending or not announced."""
+"""Explains why traffic from outside does not reach a LoadBalancer Service.
+
+Such a Service needs two things from MetalLB: an address from a pool, and a node that announces the
+address by ARP or BGP.  The controllers that decide this can also explain their decisions, so this
+module only selects the Services and collects the controllers' inputs from the evidence.  It imports
+the controllers on demand, because most clusters never need them.
+"""
 
 from __future__ import annotations
 
@@ -24,83 +30,138 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.node_state import BalancerSettings
+    from podwire.emulator.host.control.reasons import Reason
 
-# ``diagnose`` reports so many Services; for each, MetalLB decides again without each field.
+# ``diagnose`` reports this many Services without an address, and as many unannounced ones.  An
+# explanation is expensive, because MetalLB decides again without each field of its objects.
 MAX_EXPLAINED: Final = 16
 
 
 def proxy_node(client: Client, exchange: Exchange, evidence: Evidence) -> str:
     """Return the node whose kube-proxy rules decide about a packet; "" if it reached none."""
-    seen = [step["node"] for step in exchange.steps]
-    if node := addresses.node_at(exchange.address, evidence):
-        return node if node in seen else ""
+    visited = [step["node"] for step in exchange.steps]
+    if addressed_node := addresses.node_at(exchange.address, evidence):
+        return addressed_node if addressed_node in visited else ""
     if not addresses.is_outside(client, evidence):
         return client.node
-    others = (each for each in seen if each != client.node and not is_router(evidence, each))
-    return next((each for each in others if each in evidence.nodes), "")
+    # A packet from outside meets the rules of the first node on its path.
+    for machine in visited:
+        if (
+            machine != client.node
+            and machine in evidence.nodes
+            and not is_router(evidence, machine)
+        ):
+            return machine
+    return ""
 
 
 def check_balancers(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the Services without an address of MetalLB's, or unannounced on the only segment."""
-    services, topology = evidence.all("Service"), evidence.topology
-    yield from islice(filter(None, (unassigned(x, evidence) for x in services)), MAX_EXPLAINED)
-    is_flat = bool(topology.of_kind("client")) and not topology.is_routed
-    silent = (x for x in services if speaker_fails(x) or (is_flat and is_unannounced(x)))
-    yield from islice(filter(None, (unannounced(x, evidence) for x in silent)), MAX_EXPLAINED)
+    """Yield the Services that get no address from MetalLB, or whose address is not announced."""
+    yield from islice(_unassigned_services(evidence), MAX_EXPLAINED)
+    yield from islice(_unannounced_services(evidence), MAX_EXPLAINED)
+
+
+def _unassigned_services(evidence: Evidence) -> Iterator[Finding]:
+    for service in evidence.all("Service"):
+        if finding := unassigned(service, evidence):
+            yield finding
+
+
+def _unannounced_services(evidence: Evidence) -> Iterator[Finding]:
+    # Without a client, nothing needs the announcement.  In a routed network, the simulated
+    # connections find the routers that lack the route.
+    topology = evidence.topology
+    has_clients_on_segment = bool(topology.of_kind("client")) and not topology.is_routed
+    for service in evidence.all("Service"):
+        is_suspect = speaker_fails(service) or (has_clients_on_segment and is_unannounced(service))
+        if is_suspect and (finding := unannounced(service, evidence)):
+            yield finding
 
 
 def explain_lost_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain that an external client uses an address which a LoadBalancer may have lost."""
-    ip = next((x.address for x in attempt.exchanges if x.failed and x.purpose == "connect"), "")
-    if (
-        not ip
-        or not addresses.is_outside(attempt.client, evidence)
-        or not addresses.is_unused(ip, evidence)
-    ):
+    failed = [exchange for exchange in attempt.made_for("connect") if exchange.failed]
+    ip = failed[0].address if failed else ""
+    if not ip or not addresses.is_outside(attempt.client, evidence):
         return None
-    if addresses.unused_address(ip, evidence) or not (
-        found := next(check_balancers(evidence), None)
-    ):
+    # An address in the cluster's own ranges or on the Internet has a simpler explanation.
+    if not addresses.is_unused(ip, evidence) or addresses.unused_address(ip, evidence):
         return None
-    cause = f"No machine or Service has the address {ip}, and {as_clause(found.cause)}"
-    return replace(found, cause=cause)
+    finding = next(check_balancers(evidence), None)
+    if finding is None:
+        return None
+    cause = f"No machine or Service has the address {ip}, and {as_clause(finding.cause)}"
+    return replace(finding, cause=cause)
 
 
 def unassigned(service: Object, evidence: Evidence) -> Finding | None:
-    """Explain why a Service has no address of MetalLB's, if one was rejected or is not ours."""
-    spec, others = service["spec"], evidence.all("Service")
-    if spec.get("type") != "LoadBalancer" or not (settings := _settings(evidence)):
+    """Explain why a LoadBalancer Service has no address from one of MetalLB's pools."""
+    if service["spec"].get("type") != "LoadBalancer":
         return None
-    if addresses_of(service):
-        is_affected = FALLBACK_REASON in annotations_of(service)
-    else:
-        warning = last_warning(service, evidence, "AllocationFailed", "SyncLoadBalancerFailed")
-        is_affected = not spec.get("externalIPs") and bool(warning or spec.get("loadBalancerClass"))
-    if not is_affected:
+    settings = _balancer_settings(evidence)
+    if not settings or not _was_denied_address(service, evidence):
         return None
     from podwire.agents.controllers.loadbalancer.reasons import why_unassigned
 
-    labels = dig(evidence.get("Namespace", namespace_of(service)), "metadata", "labels") or {}
-    machines = evidence.topology.by_address
-    reason = why_unassigned(service, others, _objects(evidence), settings, labels, machines)
-    return reason and replace(finding_of("", reason), depth=Depth.SERVICE)
+    namespace = evidence.get("Namespace", namespace_of(service))
+    reason = why_unassigned(
+        service,
+        services=evidence.all("Service"),
+        objects=_metallb_objects(evidence),
+        settings=settings,
+        namespace_labels=dig(namespace, "metadata", "labels") or {},
+        machines=evidence.topology.by_address,
+    )
+    return _finding_for(reason)
+
+
+def _was_denied_address(service: Object, evidence: Evidence) -> bool:
+    """Return whether MetalLB has rejected or ignores a Service, rather than not seen it yet."""
+    if addresses_of(service):
+        # If no pool can serve it, a Service gets an address from the cluster file's range.
+        return FALLBACK_REASON in annotations_of(service)
+    if service["spec"].get("externalIPs"):
+        return False
+    warning = last_warning(service, evidence, "AllocationFailed", "SyncLoadBalancerFailed")
+    return bool(warning or service["spec"].get("loadBalancerClass"))
 
 
 def unannounced(service: Object, evidence: Evidence) -> Finding | None:
     """Explain why clients do not learn a Service's address; call it only if they do not."""
+    settings = _balancer_settings(evidence)
+    if not settings:
+        return None
     from podwire.agents.controllers.announcer.reasons import Inputs, why_unannounced
 
-    if not (settings := _settings(evidence)):
+    inputs = Inputs(
+        service=service,
+        slices=slices_of(service, evidence),
+        nodes=evidence.all("Node"),
+        objects=_metallb_objects(evidence),
+        settings=settings,
+        topology=evidence.topology,
+        list_kind=evidence.all,
+    )
+    return _finding_for(why_unannounced(inputs))
+
+
+def _finding_for(reason: Reason | None) -> Finding | None:
+    if reason is None:
         return None
-    objects = slices_of(service, evidence), evidence.all("Node"), _objects(evidence)
-    reason = why_unannounced(Inputs(service, *objects, settings, evidence.topology, evidence.all))
-    return reason and replace(finding_of("", reason), depth=Depth.SERVICE)
+    return replace(finding_of(node="", reason=reason), depth=Depth.SERVICE)
 
 
-def _settings(evidence: Evidence) -> BalancerSettings | None:
-    states = (evidence.nodes.get(each.name) for each in evidence.topology.of_kind("node"))
-    return next((each["balancer"] for each in states if each and "balancer" in each), None)
+def _balancer_settings(evidence: Evidence) -> BalancerSettings | None:
+    """Return the cluster file's settings for load balancers, from the first node that has them."""
+    for node in evidence.topology.of_kind("node"):
+        state = evidence.nodes.get(node.name)
+        if state and "balancer" in state:
+            return state["balancer"]
+    return None
 
 
-def _objects(evidence: Evidence) -> list[Object]:
-    return [x for each in kinds.RESOURCES for x in evidence.all(f"{each.kind}.{each.group}")]
+def _metallb_objects(evidence: Evidence) -> list[Object]:
+    objects: list[Object] = []
+    for resource in kinds.RESOURCES:
+        objects += evidence.all(f"{resource.kind}.{resource.group}")
+    return objects

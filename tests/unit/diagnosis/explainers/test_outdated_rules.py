@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.service_failures import (
+from podwire.emulator.diagnosis.core.explainers.outdated_rules import (
     explain_outdated,
     explain_outdated_policy,
 )

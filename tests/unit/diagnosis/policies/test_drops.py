@@ -11,14 +11,8 @@ import pytest
 
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.policies.drops import (
-    dropped_flow,
-    end_at,
-    explain_drop,
-    is_allowed,
-    is_intended,
-    policies_of,
-)
+from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, explain_drop, is_intended
+from podwire.emulator.diagnosis.core.policies.evaluation import end_at, is_allowed, policies_of
 from tests.support.diagnosis.dns import DNS_POD_IP, dns_cluster, dns_pod
 from tests.support.diagnosis.evidence import (
     API_SERVER_IP,

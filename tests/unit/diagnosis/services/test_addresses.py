@@ -7,11 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.diagnosis.core.services import addresses
-from podwire.emulator.diagnosis.core.services.addresses import (
-    Frontend,
-    wrong_node_port,
-    wrong_service_port,
-)
+from podwire.emulator.diagnosis.core.services.addresses import Frontend
+from podwire.emulator.diagnosis.core.services.wrong_ports import wrong_node_port, wrong_service_port
 from podwire.emulator.net.addr import parse_ip
 from tests.support.diagnosis.evidence import Fields, listener, machine, service
 from tests.support.diagnosis.services import (

@@ -8,12 +8,12 @@ import pytest
 
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.services import sockets
-from podwire.emulator.diagnosis.core.services.endpoints import port_problem
 from podwire.emulator.diagnosis.core.services.listeners import (
     headless_port,
     missing_image,
     why_closed,
 )
+from podwire.emulator.diagnosis.core.services.target_ports import port_problem
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from tests.support.diagnosis.evidence import Fields, listener, pod, service
 from tests.support.diagnosis.services import (

@@ -6,12 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.ingresses import (
+from podwire.emulator.diagnosis.core.services.ingress_backends import (
     backend_mismatch,
+    why_tls_is_used,
+)
+from podwire.emulator.diagnosis.core.services.ingresses import (
     class_problem,
     why_no_address,
     why_request_failed,
-    why_tls_is_used,
 )
 from podwire.emulator.userland.ingress.core.routes import routes_of
 from tests.support.diagnosis.evidence import Fields, pod, service

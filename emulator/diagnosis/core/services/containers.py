@@ -1,0 +1,251 @@
+"""Explains why a container of a pod is not ready, from its status and the kubelet's events."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.text.phrases import quoted
+from podwire.emulator.diagnosis.core.finding import FindingKind
+from podwire.emulator.diagnosis.core.objects import kubectl, last_warning
+from podwire.emulator.diagnosis.core.services.sockets import bound_to, wrong_family
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.client.meta import pod_ips
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.services.sockets import WrongFamily
+
+LOAD_IMAGE: Final = (
+    "Load the image with 'podwire images load', set 'images: {source: local}' in the cluster file"
+)
+# Reasons of a waiting container: its image is unavailable, or the kubelet is about to start it.
+_PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+_ABOUT_TO_START: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackOff")
+# A container that runs again after fewer restarts is not in a crash loop.
+_CRASH_LOOP_RESTARTS: Final = 2
+
+
+class PodProblem(NamedTuple):
+    """The reason why a pod is not ready."""
+
+    kind: FindingKind
+    # Continues "Pod NAME", as in "is terminating".
+    predicate: str
+    remedy: str
+
+
+class _Container(NamedTuple):
+    """The spec and the status of a container."""
+
+    pod: Object
+    spec: Object
+    status: Object
+    # Whether it must finish before the next one starts.  That excludes sidecars.
+    is_init: bool
+
+    @property
+    def name(self) -> str:
+        """The container's name."""
+        return str(self.spec["name"])
+
+    @property
+    def phrase(self) -> str:
+        """The container in a sentence about its pod, such as "its init container setup"."""
+        noun = "init container" if self.is_init else "container"
+        return f"its {noun} {self.name}"
+
+    @property
+    def is_running(self) -> bool:
+        """Whether its process runs now."""
+        return dig(self.status, "state", "running") is not None
+
+    def read_log(self) -> str:
+        """Return the remedy that shows the container's log."""
+        return f"Read its log: {kubectl('logs', self.pod, '', '-c', self.name)}"
+
+
+def container_statuses(pod: Object) -> list[Object]:
+    """Return the statuses of a pod's containers, those of init containers first."""
+    return [
+        *items(pod, "status", "initContainerStatuses"),
+        *items(pod, "status", "containerStatuses"),
+    ]
+
+
+def container_problem(pod: Object, evidence: Evidence) -> PodProblem | None:
+    """Return the problem of a pod's first container that has one, in the order of their start."""
+    init_specs = {spec["name"]: spec for spec in items(pod, "spec", "initContainers")}
+    specs = init_specs | {spec["name"]: spec for spec in items(pod, "spec", "containers")}
+    for status in container_statuses(pod):
+        spec = specs.get(status["name"])
+        if spec is None or status.get("ready"):
+            continue
+        is_init = spec["name"] in init_specs and spec.get("restartPolicy") != "Always"
+        container = _Container(pod, spec, status, is_init)
+        problem = (
+            _exited_for_good(container)
+            or _not_created(container)
+            or _probe_failure(container, evidence)
+            or _crash(container)
+            or _unfinished_init(container)
+        )
+        if problem:
+            return problem
+    return None
+
+
+def _exited_for_good(container: _Container) -> PodProblem | None:
+    """Explain a container that has exited, and that its restart policy does not restart."""
+    terminated = dig(container.status, "state", "terminated")
+    if not terminated:
+        return None
+    pod_policy = container.pod["spec"].get("restartPolicy", "Always")
+    policy = container.spec.get("restartPolicy") or pod_policy
+    if policy == "Always" or (policy == "OnFailure" and terminated["exitCode"]):
+        return None
+    return PodProblem(
+        FindingKind.POD_FINISHED,
+        f"is not ready: {container.phrase} has ended with exit code {terminated['exitCode']}",
+        "Recreate the pod with restartPolicy Always",
+    )
+
+
+def _not_created(container: _Container) -> PodProblem | None:
+    """Explain a container that the kubelet cannot create."""
+    waiting = dig(container.status, "state", "waiting") or {}
+    reason = waiting.get("reason", "")
+    if reason in _ABOUT_TO_START:
+        return None
+    if reason in _PULL_ERRORS:
+        return PodProblem(
+            FindingKind.POD_IMAGE,
+            f"cannot pull the image {container.spec.get('image')} ({reason})",
+            f"{LOAD_IMAGE}, or use a stand-in with 'podwire up --images unknown=stand-in'; "
+            "if the name is wrong, see the built-in ones: podwire images",
+        )
+    describe = kubectl("describe", container.pod, "pod")
+    return PodProblem(
+        FindingKind.POD_CONFIGURATION,
+        f"cannot start {container.phrase}: {quoted(waiting.get('message', reason))}",
+        f"Correct the pod or create what it needs; see: {describe}",
+    )
+
+
+def _crash(container: _Container) -> PodProblem | None:
+    """Explain a container that exits and is restarted."""
+    status = container.status
+    terminated = dig(status, "state", "terminated") or dig(status, "lastState", "terminated")
+    if not terminated:
+        return None
+    if container.is_running and status["restartCount"] < _CRASH_LOOP_RESTARTS:
+        return None
+    if container.is_init and not terminated["exitCode"]:
+        return None
+    # The kubelet reports this reason for the containers that ended with their node.
+    if terminated.get("reason") == "Unknown":
+        return PodProblem(
+            FindingKind.POD_STARTING,
+            f"is starting again: {container.phrase} ended when its node restarted",
+            "Wait for the kubelet to restart it",
+        )
+    exit_code = terminated["exitCode"]
+    detail = quoted(terminated.get("message") or terminated.get("reason", "Error"))
+    predicate = f"keeps crashing: {container.phrase} ends with exit code {exit_code} ({detail})"
+    if exit_code:
+        remedy = container.read_log()
+    else:
+        remedy = "Give the container a command that keeps running"
+    return PodProblem(FindingKind.POD_CRASH, predicate, remedy)
+
+
+def _unfinished_init(container: _Container) -> PodProblem | None:
+    """Explain that the pod waits for an init container that still runs."""
+    if not (container.is_init and container.is_running):
+        return None
+    predicate = f"is waiting for {container.phrase} to finish"
+    return PodProblem(FindingKind.POD_STARTING, predicate, container.read_log())
+
+
+class _FailedProbe(NamedTuple):
+    """A probe of a container that the kubelet has reported as failed."""
+
+    # "readiness", "liveness" or "startup".
+    kind: str
+    spec: Object
+    # The error that the kubelet has reported, or "".
+    output: str
+    restarts_container: bool
+
+    @property
+    def connection(self) -> Object:
+        """The settings of the connection that the probe opens; empty if it runs a command."""
+        return self.spec.get("httpGet") or self.spec.get("tcpSocket") or self.spec.get("grpc") or {}
+
+    def describe_target(self) -> str:
+        """Return the words after "probe", such as "of /healthz on port 80", or its command."""
+        connection = self.connection
+        if not connection:
+            command = " ".join(items(self.spec, "exec", "command"))
+            return f"'{quoted(command)}'"
+        if "path" in connection:
+            return f"of {connection['path']} on port {connection['port']}"
+        return f"of port {connection['port']}"
+
+
+def _probe_failure(container: _Container, evidence: Evidence) -> PodProblem | None:
+    """Explain a container that a failing probe keeps unready, or restarts."""
+    probe = _failed_probe(container, evidence)
+    if probe is None:
+        return None
+    state = "keeps being restarted" if probe.restarts_container else "is not ready"
+    predicate = f"{state}: its {probe.kind} probe {probe.describe_target()} fails"
+    if probe.output.strip():
+        predicate += f" ({quoted(probe.output)})"
+    if mismatch := _server_of_other_family(container, probe, evidence):
+        predicate += f", because the server {mismatch.predicate}"
+        return PodProblem(FindingKind.POD_PROBE_FAMILY, predicate, mismatch.remedy)
+    remedy = f"Correct the {probe.kind}Probe of container {container.name}, or the server"
+    return PodProblem(FindingKind.POD_PROBE, predicate, remedy)
+
+
+def _failed_probe(container: _Container, evidence: Evidence) -> _FailedProbe | None:
+    """Return the probe that is to blame, from events such as "Liveness probe failed: ..."."""
+    pod, spec = container.pod, container.spec
+    message = last_warning(pod, evidence, "Unhealthy", container=container.name)
+    kind, _, output = message.partition(" probe failed:")
+    kind = kind.lower()
+    probe = spec.get(f"{kind}Probe")
+    if not probe:
+        return None
+
+    was_killed = "probe" in last_warning(pod, evidence, "Killing", container=container.name)
+    if not container.is_running:
+        if not was_killed:
+            # A container that exits by itself also fails its probes, but they are not the cause.
+            return None
+        if kind == "readiness":
+            # A readiness probe kills nothing.  It failed because another probe had done so.
+            kind = "liveness" if "livenessProbe" in spec else "startup"
+            probe = spec.get(f"{kind}Probe") or probe
+            output = ""
+    return _FailedProbe(kind, probe, output, restarts_container=was_killed and kind != "readiness")
+
+
+def _server_of_other_family(
+    container: _Container, probe: _FailedProbe, evidence: Evidence
+) -> WrongFamily | None:
+    """Describe the server if it refuses a probe because it listens on the other IP version."""
+    connection = probe.connection
+    is_to_pod = connection and not connection.get("host")
+    owner = evidence.owners.get(dig(container.pod, "status", "podIP") or "")
+    if not (is_to_pod and owner and "connection refused" in probe.output):
+        return None
+    # The probe can give the number of its port, or the name of one of the container's.
+    number = connection["port"]
+    for port in items(container.spec, "ports"):
+        if port.get("name") == connection["port"]:
+            number = port["containerPort"]
+    listeners = [*owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())]
+    # Probes use the primary address, whichever version is being examined.
+    primary_ip = pod_ips(container.pod)[0]
+    return wrong_family(primary_ip, number, bound_to(number, "tcp", listeners))
