@@ -1,0 +1,357 @@
+"""The Endpoints and EndpointSlices of a Service, their hints, and mirrored slices."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from podwire.agents.controllers.endpoints.core import OVER_CAPACITY, plan_endpoints
+from podwire.agents.controllers.endpointslice.core import hints
+from podwire.agents.controllers.endpointslice.core.slices import (
+    MANAGER,
+    AutoHints,
+    Layout,
+    plan_family,
+    plan_slices,
+)
+from podwire.agents.controllers.endpointslicemirroring.core import plan_mirror
+from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
+from podwire.agents.controllers.shared.core.backends import (
+    HEADLESS_LABEL,
+    MANAGED_BY,
+    SERVICE_NAME,
+    Port,
+    SeenPods,
+    backends,
+    managed_by,
+)
+from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
+from tests.support.cluster.controller_values import Object, condition, events, obj, pod, writes
+
+SLICE_LABELS = {MANAGED_BY: MANAGER, SERVICE_NAME: "web"}
+PORT_80 = {"name": "", "port": 80, "protocol": "TCP"}
+AUTO = {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}
+ENABLED = "Topology Aware Hints has been enabled"
+
+
+def service(*, metadata: Object | None = None, **spec: Any) -> Object:
+    defaults = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
+    return obj(spec=defaults | spec, **(metadata or {}))
+
+
+def backend(number: int, **fields: Any) -> Object:
+    return pod(f"p{number}", status={"podIP": f"10.0.0.{number}"}, **fields)
+
+
+def target(number: int) -> Object:
+    return {"kind": "Pod", "namespace": "shop", "name": f"p{number}", "uid": f"uid-p{number}"}
+
+
+def endpoint(number: int) -> Object:
+    return {
+        "addresses": [f"10.0.0.{number}"],
+        "conditions": {"ready": True, "serving": True, "terminating": False},
+        "targetRef": target(number),
+        "nodeName": "n1",
+    }
+
+
+def stored_slice(name: str, *numbers: int, port: int | None = 80, **metadata: Any) -> Object:
+    return obj(name, **{"labels": SLICE_LABELS, **metadata}) | {
+        "addressType": "IPv4",
+        "endpoints": [endpoint(number) for number in numbers],
+        "ports": [{"port": port}] if port else None,
+    }
+
+
+def slices_plan(owner: Object | None, pods: list[Object], *current: Object, **options: Any) -> Plan:
+    return plan_slices(owner, pods, current, random.Random(1), **options)
+
+
+def contents(plan: Plan) -> list[tuple[str, list[int] | None]]:
+    """Return the numbers of the pods in each written slice, or None if it is deleted."""
+    result = []
+    for action in writes(plan):
+        if isinstance(action, Delete):
+            result.append((action.name, None))
+            continue
+        name, body = ("new", action.obj) if isinstance(action, Create) else action[2:4]
+        result.append((name, [int(each["targetRef"]["name"][1:]) for each in body["endpoints"]]))
+    return result
+
+
+def test_a_target_port_is_a_number_a_container_ports_name_or_the_services_port() -> None:
+    ports = [
+        {"port": 1},
+        {"port": 2, "targetPort": 0, "name": "zero", "appProtocol": "http"},
+        {"port": 3, "targetPort": 30, "protocol": "UDP"},
+        {"port": 4, "targetPort": "http"},
+        {"port": 5, "targetPort": "unknown"},
+    ]
+    containers = [{}, {"ports": [{"name": "http", "containerPort": 40}]}]
+    [found] = backends(service(ports=ports), [backend(1, spec={"containers": containers})])
+    assert found.ports == (
+        Port("", "TCP", 1),
+        Port("zero", "TCP", 2, "http"),
+        Port("", "UDP", 30),
+        Port("", "TCP", 40),
+    )
+    assert backends(service(ports=ports[3:]), [backend(1)])[0].ports == ()
+
+
+def test_a_pod_is_inspected_again_only_if_it_or_the_services_ports_change() -> None:
+    seen, pods = SeenPods(), [backend(10), obj("no address"), backend(9)]
+    first = backends(service(), pods, seen)
+    assert [each.name for each in first] == ["p9", "p10"]
+    assert backends(service(), pods, seen)[0] is first[0]
+    assert backends(service(ports=[{"port": 81}]), pods, seen)[0].ports == (Port("", "TCP", 81),)
+
+
+def test_only_slices_of_the_manager_that_name_a_service_are_indexed() -> None:
+    assert managed_by(MANAGER, obj("a", labels=SLICE_LABELS)) == ("shop/web",)
+    assert managed_by("another", obj("a", labels=SLICE_LABELS)) == ()
+    assert managed_by(MANAGER, obj("a", labels={MANAGED_BY: MANAGER})) == ()
+
+
+def test_ports_with_the_same_addresses_share_a_subset() -> None:
+    ports = [{"name": "b", "port": 2}, {"name": "a", "port": 1, "appProtocol": "http"}]
+    pods = [
+        backend(1, spec={"hostname": "one", "subdomain": "web"}),
+        backend(2, ready=False, node=""),
+    ]
+    [create] = plan_endpoints(service(ports=ports, clusterIP="None"), pods, None).actions
+    metadata = {"name": "web", "namespace": "shop", "labels": {HEADLESS_LABEL: ""}}
+    assert create.obj["metadata"] == metadata
+    assert create.obj["subsets"] == [
+        {
+            "addresses": [
+                {"ip": "10.0.0.1", "hostname": "one", "nodeName": "n1", "targetRef": target(1)}
+            ],
+            "notReadyAddresses": [{"ip": "10.0.0.2", "targetRef": target(2)}],
+            "ports": [port | {"protocol": "TCP"} for port in reversed(ports)],
+        }
+    ]
+
+
+def test_a_service_without_ports_publishes_addresses_also_of_terminating_pods() -> None:
+    owner = service(ports=None, publishNotReadyAddresses=True)
+    [create] = plan_endpoints(owner, [backend(1, ready=False, deleting=True)], None).actions
+    address = {"ip": "10.0.0.1", "nodeName": "n1", "targetRef": target(1)}
+    assert create.obj["subsets"] == [{"addresses": [address]}]
+
+
+def test_endpoints_lose_what_no_longer_applies_and_are_deleted_with_their_service() -> None:
+    current = obj(annotations={OVER_CAPACITY: "truncated"}) | {"subsets": [{}]}
+    body = {"subsets": None, "metadata": {"annotations": {OVER_CAPACITY: None}}}
+    assert plan_endpoints(service(), [], current) == Plan((Patch(ENDPOINTS, "shop", "web", body),))
+    assert plan_endpoints(service(), [], obj()) == Plan()
+    assert plan_endpoints(None, [], current) == Plan((Delete(ENDPOINTS, "shop", "web"),))
+    assert plan_endpoints(None, [], None) == Plan()
+
+
+def test_a_changed_slice_is_patched_with_its_version() -> None:
+    owner = service(ports=[{"port": 80, "appProtocol": "http"}], clusterIP="None")
+    named = backend(1, spec={"hostname": "one", "subdomain": "web"})
+    current = stored_slice("a", 1, labels=SLICE_LABELS | {"old": "1"})
+    body = {
+        "endpoints": [endpoint(1) | {"hostname": "one"}],
+        "ports": [PORT_80 | {"appProtocol": "http"}],
+        "metadata": {
+            "resourceVersion": "7",
+            "labels": SLICE_LABELS | {"old": None, HEADLESS_LABEL: ""},
+        },
+    }
+    assert slices_plan(owner, [named], current) == Plan((Patch(ENDPOINTSLICES, "shop", "a", body),))
+    patched = stored_slice("a", labels=SLICE_LABELS | {HEADLESS_LABEL: ""})
+    patched |= {"endpoints": body["endpoints"], "ports": body["ports"]}
+    assert slices_plan(owner, [named], patched) == Plan()
+
+
+def test_pods_stay_in_their_slices_and_new_ones_fill_gaps_then_unused_slices() -> None:
+    def planned(numbers: list[int], *current: Object) -> list[tuple[str, list[int] | None]]:
+        return contents(slices_plan(service(), [backend(each) for each in numbers], *current))
+
+    a, b = stored_slice("a", 3), stored_slice("b", 2, 3)
+    assert planned([1, 2, 3], a, b) == [("a", [3, 1]), ("b", [2])]
+    assert planned([2], a, b) == [("b", [2]), ("a", None)]
+    unused = stored_slice("x", port=81), stored_slice("y", port=81)
+    assert planned([1], *unused) == [("x", [1]), ("y", None)]
+    many = list(range(1, 103))
+    assert planned(many, stored_slice("a", *many[:99])) == [("a", many[:100]), ("new", [101, 102])]
+
+
+def test_a_service_without_pods_keeps_its_first_slice_and_empties_it() -> None:
+    empty = stored_slice("a", port=None)
+    assert contents(slices_plan(service(), [], empty, stored_slice("b"))) == [("b", None)]
+    relabeled = stored_slice("a", port=None, labels={})
+    for current in (stored_slice("a"), stored_slice("a", 1, port=None), relabeled):
+        assert contents(slices_plan(service(), [], current)) == [("a", [])]
+    partial = plan_family(
+        service(), "IPv4", [], [empty], random.Random(1), None, {}, has_others=True
+    )
+    assert contents(partial) == [("a", None)]
+
+
+def test_slices_are_deleted_with_the_selector_but_left_to_the_collector_with_the_service() -> None:
+    current = stored_slice("a"), stored_slice("b", deleting=True)
+    auto = AutoHints(results={"IPv4": ENABLED})
+    assert contents(slices_plan(service(selector=None), [], *current, auto=auto)) == [("a", None)]
+    assert auto.results == {}
+    assert slices_plan(service(metadata={"deleting": True}), [], *current) == Plan()
+    assert slices_plan(None, [], *current) == Plan()
+
+
+def test_traffic_distribution_gives_ready_endpoints_the_hints_that_are_known() -> None:
+    def hinted(distribution: str | None, zones: Object, **fields: Any) -> tuple[Any, Any]:
+        owner = service(trafficDistribution=distribution)
+        [create] = slices_plan(owner, [backend(1, **fields)], zones=zones).actions
+        [found] = create.obj["endpoints"]
+        return found.get("zone"), found.get("hints")
+
+    zones = {"n1": "east"}
+    by_zone, by_node = {"forZones": [{"name": "east"}]}, {"forNodes": [{"name": "n1"}]}
+    assert hinted(None, zones) == hinted("PreferClose", zones, ready=False) == ("east", None)
+    assert hinted("PreferClose", zones) == ("east", by_zone)
+    assert hinted("PreferSameNode", zones) == ("east", by_zone | by_node)
+    assert hinted("PreferSameNode", {}) == (None, by_node)
+    assert hinted("PreferSameNode", zones, node="") == (None, None)
+
+
+def test_a_change_of_automatic_hints_is_reported_once() -> None:
+    auto = AutoHints({"east": 0.5, "west": 0.5})
+
+    def reported(owner: Object, *pods: Object) -> list[tuple[str, str, str]]:
+        return events(slices_plan(owner, list(pods), zones={"n1": "east"}, auto=auto))
+
+    def warning(text: str) -> list[tuple[str, str, str]]:
+        return [("Warning", hints.DISABLED, f"{text}, addressType: IPv4")]
+
+    enabled = [("Normal", hints.ENABLED, f"{ENABLED}, addressType: IPv4")]
+    too_few = warning("Insufficient number of endpoints (1 endpoints, 2 zones)")
+    assert reported(service(metadata=AUTO), backend(1)) == too_few
+    assert reported(service()) == []
+    assert reported(service(metadata=AUTO), backend(1), backend(2)) == enabled
+    assert reported(service(metadata=AUTO), backend(1), backend(2)) == []
+    assert reported(service()) == warning("Topology Aware Hints has been disabled")
+
+
+def test_a_nodes_capacity_is_its_zone_and_its_allocatable_millicores() -> None:
+    for cpu, millicores in (("2", 2000), ("1500m", 1500), (None, 0), ("-1", 0), ("many", 0)):
+        status = {"conditions": [condition("Ready")], "allocatable": cpu and {"cpu": cpu}}
+        node = obj(labels={hints.ZONE: "east"}, status=status)
+        assert hints.capacity_of(node) == ("east", millicores)
+    assert hints.capacity_of(obj()) is None
+
+
+def test_zones_have_shares_only_if_there_are_several_and_every_node_is_known() -> None:
+    assert hints.zone_shares([("a", 1), ("b", 1), ("a", 2)]) == {"a": 0.75, "b": 0.25}
+    for last in (("a", 1), ("", 1), ("b", 0)):
+        assert hints.zone_shares([("a", 1), last]) == {}
+
+
+def in_zones(zones: str, hinted: str = "") -> list[Object]:
+    """Return a ready endpoint for each letter, with the hint at the same place in ``hinted``."""
+    endpoints = [{"conditions": {"ready": True}, "zone": zone} for zone in zones]
+    for each, zone in zip(endpoints, hinted, strict=False):
+        each["hints"] = {"forZones": [{"name": zone}]}
+    return endpoints
+
+
+def hinted_zones(endpoints: list[Object]) -> str:
+    return "".join(each["hints"]["forZones"][0]["name"] for each in endpoints)
+
+
+@pytest.mark.parametrize(
+    ("zones", "share_of_a", "expected"),
+    [
+        ("ab", 0.5, "ab"),
+        ("aa", 0.5, "ab"),
+        ("aaab", 0.5, "aabb"),
+        ("aaaa", 0.75, "aaab"),
+        ("aaaaaabbbbb", 0.5, "aaaaaabbbbb"),
+        ("aaaaaaabbbb", 0.5, "aaaaaabbbbb"),
+    ],
+)
+def test_an_endpoint_serves_another_zone_only_if_that_evens_the_load(
+    zones: str, share_of_a: float, expected: str
+) -> None:
+    wanted = in_zones(zones)
+    shares = {"a": share_of_a, "b": 1 - share_of_a}
+    assert hints.allocate([hints.SliceEndpoints(wanted, None)], shares) == ENABLED
+    assert Counter(hinted_zones(wanted)) == Counter(expected)
+
+
+def test_an_unchanged_slice_keeps_its_hints_if_they_leave_enough_for_other_zones() -> None:
+    def allocated(*slices: tuple[str, str]) -> list[str]:
+        given = [hints.SliceEndpoints(in_zones(each[0]), in_zones(*each)) for each in slices]
+        assert hints.allocate(given, {"a": 0.5, "b": 0.5}) == ENABLED
+        return [hinted_zones(each.wanted) for each in given]
+
+    assert allocated(("ab", "ba"), ("ab", "")) == ["ba", "ab"]
+    assert allocated(("ab", "aa"), ("ab", "aa")) == ["aa", "bb"]
+    assert allocated(("ab", "ca")) == ["ab"]
+    # Of 11 endpoints, each zone needs five, and one is spare.
+    assert allocated(("aaaaaabbbbb", "bbbbbbaaaaa")) == ["bbbbbbaaaaa"]
+    assert allocated(("aaaaaabbbbb", "bbbbbbbaaaa")) == ["aaaaaabbbbb"]
+
+
+def test_a_layout_names_only_the_slices_that_a_change_concerns() -> None:
+    full = stored_slice("full", *range(100))
+    layout = Layout([full, stored_slice("one free", *range(100, 199)), stored_slice("small", 200)])
+    assert layout.slice_names == {"full", "one free", "small"}
+
+    def concerned(*pods: str) -> list[str]:
+        for name in pods:
+            layout.pod_changed(name)
+        slices, changed = layout.take_changes()
+        assert changed == list(pods)
+        return slices
+
+    assert concerned() == []
+    assert concerned("p0") == ["full"]
+    assert concerned("new") == ["one free"]
+    assert concerned("new", "newer") == ["one free", "small"]
+    assert concerned() == []
+
+
+def test_a_layout_follows_pods_that_enter_and_leave_slices() -> None:
+    a, b = stored_slice("a", 1, 2), stored_slice("b", 2)
+    layout = Layout([a, b, stored_slice("c", 9)])
+    layout.slice_changed(a, stored_slice("a", 1, 3))
+    assert layout.take_changes() == (["a", "b"], ["p2", "p3"])
+    layout.pod_changed("p2")
+    assert layout.take_changes() == (["b"], ["p2"])
+
+    deleting = stored_slice("b", 2, deleting=True)
+    layout.slice_changed(b, deleting)
+    assert layout.take_changes() == (["b", "c"], ["p2"])
+    layout.slice_changed(deleting, None)
+    assert layout.slice_names == {"a", "c"}
+
+
+def test_a_mirrored_slice_copies_addresses_ports_and_metadata_and_is_patched_in_place() -> None:
+    annotations = {"note": "1", "endpoints.kubernetes.io/last-change-trigger-time": "x"}
+    subset = {
+        "addresses": [{"ip": "10.0.0.1", "hostname": "one", "nodeName": ""}],
+        "notReadyAddresses": [{"ip": "10.0.0.2"}],
+        "ports": [{"port": 80, "appProtocol": "http"}],
+    }
+    source = obj(annotations=annotations, labels={"a": "1"}) | {"subsets": [subset]}
+
+    def mirrored(endpoints: Object, *current: Object) -> tuple[Any, ...]:
+        return plan_mirror(endpoints, service(selector=None), current, random.Random(1)).actions
+
+    [(_, created, _)] = mirrored(source)
+    assert created["endpoints"] == [
+        {"addresses": ["10.0.0.1"], "conditions": {"ready": True}, "hostname": "one"},
+        {"addresses": ["10.0.0.2"], "conditions": {"ready": False}},
+    ]
+    assert created["ports"] == [PORT_80 | {"appProtocol": "http"}]
+    assert created["metadata"]["annotations"] == {"note": "1"}
+    assert mirrored(source, obj("leaving", deleting=True), created) == ()
+    [patch] = mirrored(obj(labels={"a": "1"}) | {"subsets": [subset]}, created)
+    assert patch.body == {"metadata": {"annotations": {"note": None}}}
+    assert mirrored(obj()) == mirrored(obj(deleting=True) | {"subsets": [subset]}) == ()
