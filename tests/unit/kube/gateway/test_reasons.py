@@ -196,6 +196,11 @@ def test_the_first_named_http_listener_is_opened_to_only_one_more_namespace(
     assert patch_of(reason) == ("gateway/edge", f"/spec/listeners/{index}/allowedRoutes", allowed)
 
 
+def test_a_listener_without_allowed_routes_gets_only_the_namespaces() -> None:
+    _, path, value = patch_of(not_allowed(listener("http")))
+    assert (path, [*value]) == ("/spec/listeners/0/allowedRoutes", ["namespaces"])
+
+
 def selecting(protocol: str = "HTTP", **selector: Any) -> Object:
     allowed = {"namespaces": {"from": "Selector", "selector": selector or None}}
     return listener("picky", 80, protocol, allowedRoutes=allowed)

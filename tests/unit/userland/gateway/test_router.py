@@ -203,3 +203,12 @@ def test_an_update_keeps_the_round_robin_of_unchanged_backends() -> None:
     assert handled(router)[0].upstream is before
     router.update(attached(EDGE, served, *ready_service("web", "10.2.0.6")))
     assert [peer.host for peer in handled(router)[0].upstream.peers] == ["10.2.0.6"]
+
+
+def test_an_update_forgets_the_backends_that_no_route_has() -> None:
+    served = route("r", rule("web"))
+    router = router_of(served)
+    before = handled(router)[0].upstream
+    router.update(attached(EDGE))
+    router.update(attached(EDGE, served, *ready_service("web")))
+    assert handled(router)[0].upstream is not before

@@ -176,3 +176,11 @@ def test_only_the_controllers_own_objects_are_deleted_without_a_working_listener
     broken = gateway("edge", https("tls", secret="gone"))
     actions = planned(SERVICES, broken, service(f"{NAMESPACE}/foreign"), own)
     assert actions == [(NAME, Delete(SERVICES, NAMESPACE, NAME, uid="1"))]
+
+
+def test_each_gateway_is_planned_whatever_the_earlier_ones_need() -> None:
+    broken = gateway("broken", https("tls", secret="gone"))
+    new = [gateway(name, listener("http")) for name in ("first", "second")]
+    tables = [attached(edge) for edge in (broken, EDGE, *new)]
+    actions = plan_proxies(tables, SERVICES, [created(SERVICES)])
+    assert [name for name, _ in actions] == [proxy_name(edge) for edge in new]
