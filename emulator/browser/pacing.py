@@ -79,10 +79,18 @@ class Pacer:
 
 @contextlib.contextmanager
 def _without_running_loop() -> Generator[None]:
-    """Hide Pyodide's loop, which always counts as running, so that another one can run."""
+    """Hide Pyodide's loop, which always counts as running, so that another one can run.
+
+    Its current task is hidden too, because since Python 3.14 a thread has only one.
+    """
     outer = asyncio._get_running_loop()
+    task = None if outer is None else asyncio.current_task(outer)
+    if task is not None:
+        asyncio._leave_task(task.get_loop(), task)
     asyncio._set_running_loop(None)
     try:
         yield
     finally:
         asyncio._set_running_loop(outer)
+        if task is not None:
+            asyncio._enter_task(task.get_loop(), task)

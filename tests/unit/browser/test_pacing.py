@@ -56,9 +56,10 @@ def test_hurry_runs_in_slices_and_then_follows_the_wall_clock(pacer: Pacer) -> N
 
 def test_slice_runs_inside_another_running_loop(pacer: Pacer) -> None:
     async def advance() -> None:
-        outer = asyncio.get_running_loop()
+        outer, task = asyncio.get_running_loop(), asyncio.current_task()
         pacer.advance(100.5)
         assert asyncio.get_running_loop() is outer
+        assert asyncio.current_task() is task
 
     asyncio.run(advance())
     assert pacer.loop.time() == pytest.approx(0.5)
