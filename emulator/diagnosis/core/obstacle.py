@@ -132,7 +132,8 @@ def sides(pairs: Iterable[tuple[str, str]]) -> Iterator[tuple[frozenset[str], fr
 
     while partners:
         # Take the machine with the most partners, and all that have exactly the same ones.
-        far = frozenset(max(partners.values(), key=len))
+        most_partners = max(partners.values(), key=len)
+        far = frozenset(most_partners)
         near = frozenset(name for name in partners if partners[name] == far)
         yield near, far
 
