@@ -1,4 +1,8 @@
-"""The live map: one poller while there are viewers, and a stream of frames for each of them."""
+"""The live map: one poller while there are viewers, and a stream of frames for each of them.
+
+The poller only replaces the newest observation and wakes the viewers.  Each viewer then builds its
+own frame from that, whenever it is ready for one, so a slow viewer delays nothing and has no queue.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +44,15 @@ class LiveMap:
         can_act: bool = False,
         clock: Callable[[], float] = time.time,
     ) -> None:
-        """``clock`` returns the cluster's time in Unix seconds."""
-        self._api, self._status, self._transport = api, status, transport
-        self._can_act, self._clock = can_act, clock
+        """Prepare the map; ``clock`` returns the cluster's time in Unix seconds.
+
+        ``can_act`` tells the page whether its server can run the actions that the map offers.
+        """
+        self._api = api
+        self._status = status
+        self._transport = transport
+        self._can_act = can_act
+        self._clock = clock
         self._events = EventLog()
         # The selected key of each viewer, by the event that wakes it.
         self._viewers: dict[asyncio.Event, str] = {}
@@ -50,10 +60,11 @@ class LiveMap:
         self._poller: Poller | None = None
         self._newest: Observation | None = None
         self._refresh = asyncio.Event()
-        self._left_at = 0.0
+        self._last_viewer_left_at = 0.0
         # For a cluster whose virtual time follows the wall clock; set it before the first viewer.
         self.rationing: Rationing | None = None
         self._min_interval_s = 0.0
+        # How often ``fast_forward`` has ended.
         self._jumps = 0
 
     async def frames(
@@ -63,23 +74,26 @@ class LiveMap:
 
         Raises ``PodwireError`` if the cluster's status is unavailable at the start.
         """
-        loop, last = asyncio.get_running_loop(), None
+        loop = asyncio.get_running_loop()
+        last_sent = None
         async with contextlib.aclosing(self._observations(view.selected)) as observations:
-            async for seen in observations:
+            async for observation in observations:
                 started = loop.time()
-                frame = frame_of(seen, view, overlay)
+                frame = frame_of(observation, view, overlay)
                 await asyncio.sleep(0)  # the loop's time may be cached
                 if self._poller is not None:
                     self._poller.add_cost(loop.time() - started)
-                if (frame, self._jumps) != last:
-                    last = frame, self._jumps
+                # After a jump, the page needs the new time even if nothing else has changed.
+                if (frame, self._jumps) != last_sent:
+                    last_sent = frame, self._jumps
                     yield {**frame, "can_act": self._can_act, "now": self._clock()}
 
     async def snapshot(self) -> Snapshot:
         """Return the cluster's state, from enough polls to include lasting findings."""
         is_running = self._newest is not None
-        async with contextlib.aclosing(self._observations("")) as observations:
+        async with contextlib.aclosing(self._observations(selected="")) as observations:
             if not is_running:
+                # The first poll cannot confirm a finding that may be transient.
                 await anext(observations)
             return (await anext(observations)).snapshot
 
@@ -107,11 +121,12 @@ class LiveMap:
             await asyncio.wait([self._task])
 
     async def _observations(self, selected: str) -> AsyncGenerator[Observation, None]:
+        """Register a viewer, and yield the newest observation after each poll."""
         woken = asyncio.Event()
         self._viewers[woken] = selected
         if self._task is None:
             self._task = asyncio.create_task(self._poll(), name="map.poll")
-            self._task.add_done_callback(self._stopped)
+            self._task.add_done_callback(self._poller_stopped)
         task = self._task
         try:
             while not task.done():
@@ -120,40 +135,43 @@ class LiveMap:
                     yield self._newest
                 await woken.wait()
             if not task.cancelled():
-                task.result()
+                task.result()  # raises the poller's error
         finally:
             del self._viewers[woken]
-            self._left_at = asyncio.get_running_loop().time()
+            self._last_viewer_left_at = asyncio.get_running_loop().time()
 
-    def _stopped(self, task: asyncio.Task[None]) -> None:
+    def _poller_stopped(self, task: asyncio.Task[None]) -> None:
         if self._task is task:
-            self._forget()
-            self._wake()
+            self._forget_poller()
+            self._wake_viewers()
 
-    def _forget(self) -> None:
-        self._task = self._poller = self._newest = None
+    def _forget_poller(self) -> None:
+        self._task = None
+        self._poller = None
+        self._newest = None
         self._events.pause()
 
-    def _wake(self) -> None:
-        for each in self._viewers:
-            each.set()
+    def _wake_viewers(self) -> None:
+        for woken in self._viewers:
+            woken.set()
 
     async def _poll(self) -> None:
         try:
             async with asyncio.TaskGroup() as group:
                 self._poller = Poller(
-                    self._api,
-                    self._status,
-                    self._transport,
-                    group,
-                    self._events,
-                    self._clock,
-                    self.rationing,
+                    api=self._api,
+                    status=self._status,
+                    transport=self._transport,
+                    group=group,
+                    events=self._events,
+                    clock=self._clock,
+                    rationing=self.rationing,
                 )
                 await self._poll_for_viewers(self._poller)
                 # A viewer that arrives from now on starts another task.
                 task = self._task
-                self._forget()
+                self._forget_poller()
+                # The poller's tasks never return, so cancel this task to end its group.
                 if task is not None:
                     task.cancel()
                 await asyncio.sleep(0)
@@ -162,10 +180,10 @@ class LiveMap:
 
     async def _poll_for_viewers(self, poller: Poller) -> None:
         loop = asyncio.get_running_loop()
-        while self._viewers or loop.time() < self._left_at + LINGER_S:
+        while self._viewers or loop.time() < self._last_viewer_left_at + LINGER_S:
             started = loop.time()
             self._refresh.clear()
             self._newest = await poller.poll(set(self._viewers.values()))
-            self._wake()
+            self._wake_viewers()
             interval_s = max(self._newest.interval_s, self._min_interval_s)
             await poller.pause(started, interval_s, self._refresh)

@@ -38,17 +38,24 @@ _log.setLevel(logging.ERROR)
 
 
 class WatchedObjects:
-    """The objects that ``gather`` lists, and the nodes' leases; they outlast the API server."""
+    """The objects that ``gather`` lists, and the nodes' leases; they stay during an API outage."""
 
     def __init__(
         self, api: RestClient, on_change: Callable[[str], None], slowdown: int = 1
     ) -> None:
-        """``on_change`` receives the node of each pod that changes, and "" for other objects."""
-        self._api, self._on_change, self._slowdown = api, on_change, slowdown
+        """Prepare the watches, which ``run`` starts.
+
+        ``on_change`` receives the node of each pod that changes, and "" for other objects.  The API
+        server is checked ``slowdown`` times less often than usual.
+        """
+        self._api = api
+        self._on_change = on_change
+        self._slowdown = slowdown
         self._informers: dict[str, Informer] = {}
         self._objects: dict[str, Sequence[Object]] = {}
+        # The kinds whose lists in ``_objects`` are out of date.
         self._changed: set[str] = set()
-        self._asked_at: float | None = None
+        self._check_sent_at: float | None = None
         self._error = ""
         self.tls_failure: TlsFailure | None = None
         self.dns_logs: dict[str, str] = {}
@@ -58,17 +65,21 @@ class WatchedObjects:
     def objects(self) -> dict[str, Sequence[Object]]:
         """Return the last known objects by kind."""
         for kind in sorted(self._changed & self._informers.keys()):
-            found = self._informers[kind].lister.list()
-            self._objects[kind] = sorted(found, key=_order)
+            objects = self._informers[kind].lister.list()
+            self._objects[kind] = sorted(objects, key=_namespace_and_name)
             self._changed.discard(kind)
         return dict(self._objects)
 
     def error(self, limit_s: float) -> str:
         """Return why the objects may be out of date, or ""; a response may take ``limit_s``."""
+        if self._error:
+            return self._error
         now = asyncio.get_running_loop().time()
-        if not self._error and self._asked_at is not None and now - self._asked_at > limit_s:
+        if self._check_sent_at is not None and now - self._check_sent_at > limit_s:
             return "the API server does not respond"
-        return self._error or ("" if self._informers else "the API server has not responded yet")
+        if not self._informers:
+            return "the API server has not responded yet"
+        return ""
 
     async def run(self, network: str) -> None:
         """Watch until cancelled; start again if the API server fails or its kinds change."""
@@ -78,74 +89,100 @@ class WatchedObjects:
             except* (PodwireError, OSError) as errors:
                 error = errors.exceptions[0]
                 self._error = str(error)
-                self.tls_failure = (
-                    error.tls_failure if isinstance(error, ApiUnreachableError) else None
-                )
+                self.tls_failure = None
+                if isinstance(error, ApiUnreachableError):
+                    self.tls_failure = error.tls_failure
             self.has_result.set()
             await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _watch(self, network: str) -> None:
-        api = self._api
+        """Run an informer for each kind, and return when the add-ons' kinds have changed."""
         await self._check()
-        wanted = {each.kind: (each, "") for each in RESOURCES}
-        wanted["ConfigMap"] = (resource.CONFIGMAPS, "kube-system")
-        wanted["Lease"] = (resource.LEASES, "kube-node-lease")
-        own = networks.find(network).custom_resources() if network else ()
-        groups = {each.group for each in own}
-        addons = await addon_resources(api, groups)
-        for each in (*own, *metallb.RESOURCES, *addons):
-            if await list_if_defined(api, each) is not None:
-                wanted[f"{each.kind}.{each.group}"] = (each, "")
-        informers = {kind: self._informer(kind, *what) for kind, what in wanted.items()}
+        of_network = networks.find(network).custom_resources() if network else ()
+        network_groups = {custom.group for custom in of_network}
+        addons = await addon_resources(self._api, network_groups)
+        informers = await self._create_informers((*of_network, *metallb.RESOURCES, *addons))
         async with asyncio.TaskGroup() as group:
-            tasks = [
-                group.create_task(e.run(), name=f"map.watch.{k}") for k, e in informers.items()
-            ]
+            tasks = []
+            for kind, informer in informers.items():
+                tasks.append(group.create_task(informer.run(), name=f"map.watch.{kind}"))
             for informer in informers.values():
                 await informer.synced.wait()
-            self._informers, self._changed, self._error = informers, set(informers), ""
+            # Until here, the objects of the previous informers were still shown.
+            self._informers = informers
             self._objects = {}
+            self._changed = set(informers)
+            self._error = ""
             for count in itertools.count(1):
-                self.dns_logs = await dns_logs(api, self.objects()["Pod"])
+                self.dns_logs = await dns_logs(self._api, self.objects()["Pod"])
                 self.has_result.set()
                 await asyncio.sleep(CHECK_INTERVAL_S * self._slowdown)
                 await self._check()
-                if count % CHECKS_PER_DISCOVERY == 0 and addons != await addon_resources(
-                    api, groups
-                ):
+                is_discovery_due = count % CHECKS_PER_DISCOVERY == 0
+                if is_discovery_due and await addon_resources(self._api, network_groups) != addons:
                     break
             for task in tasks:
                 task.cancel()
 
+    async def _create_informers(
+        self, custom_resources: Sequence[resource.Resource]
+    ) -> dict[str, Informer]:
+        """Return informers for the built-in kinds and for the custom ones that exist, by kind."""
+        # Each resource with the namespace to watch, or "" for all.
+        watched = {built_in.kind: (built_in, "") for built_in in RESOURCES}
+        watched["ConfigMap"] = (resource.CONFIGMAPS, "kube-system")
+        watched["Lease"] = (resource.LEASES, "kube-node-lease")
+        for custom in custom_resources:
+            if await list_if_defined(self._api, custom) is not None:
+                watched[f"{custom.kind}.{custom.group}"] = (custom, "")
+        informers = {}
+        for kind, (api_resource, namespace) in watched.items():
+            informers[kind] = self._create_informer(kind, api_resource, namespace)
+        return informers
+
     async def _check(self) -> None:
         """Make one request, because a watch of a server that hangs is merely quiet."""
-        self._asked_at = asyncio.get_running_loop().time()
+        self._check_sent_at = asyncio.get_running_loop().time()
         await self._api.raw("GET", "/version")
-        self._asked_at = self.tls_failure = None
+        self._check_sent_at = None
+        self.tls_failure = None
 
-    def _informer(self, kind: str, what: resource.Resource, namespace: str) -> Informer:
-        def changed(_event: str, old: Object | None, new: Object | None) -> None:
+    def _create_informer(
+        self, kind: str, api_resource: resource.Resource, namespace: str
+    ) -> Informer:
+        def on_event(_event: str, old: Object | None, new: Object | None) -> None:
             self._changed.add(kind)
-            if kind == "Pod" and (pod := new or old) is not None:
-                self._on_change(pod["spec"].get("nodeName", ""))
-            elif kind not in ("Lease", "Event") and not _is_heartbeat(kind, old, new):
+            obj = new or old
+            if kind == "Pod" and obj is not None:
+                self._on_change(obj["spec"].get("nodeName", ""))
+            elif not _is_routine(kind, old, new):
                 self._on_change("")
 
-        chosen = FIELD_SELECTORS.get(what, "")
-        informer = Informer(self._api, what, namespace=namespace, field_selector=chosen, log=_log)
-        informer.add_handler(changed)
+        informer = Informer(
+            self._api,
+            api_resource,
+            namespace=namespace,
+            field_selector=FIELD_SELECTORS.get(api_resource, ""),
+            log=_log,
+        )
+        informer.add_handler(on_event)
         return informer
 
 
-def _is_heartbeat(kind: str, old: Object | None, new: Object | None) -> bool:
-    """Return True for an update of a node that leaves its spec and conditions as they were."""
+def _is_routine(kind: str, old: Object | None, new: Object | None) -> bool:
+    """Return whether a change is not worth a poll: a lease, an Event, or a Node's heartbeat."""
+    if kind in ("Lease", "Event"):
+        return True
+    if kind != "Node" or old is None or new is None:
+        return False
+    return old.get("spec") == new.get("spec") and _conditions(old) == _conditions(new)
 
-    def outline(node: Object) -> object:
-        conditions = node.get("status", {}).get("conditions", ())
-        return node.get("spec"), [(each["type"], each["status"]) for each in conditions]
 
-    return kind == "Node" and old is not None and new is not None and outline(old) == outline(new)
+def _conditions(node: Object) -> list[tuple[str, str]]:
+    """Return a Node's conditions without their timestamps."""
+    conditions = node.get("status", {}).get("conditions", ())
+    return [(condition["type"], condition["status"]) for condition in conditions]
 
 
-def _order(obj: Object) -> tuple[str, str]:
+def _namespace_and_name(obj: Object) -> tuple[str, str]:
     return obj["metadata"].get("namespace", ""), obj["metadata"]["name"]

@@ -1,4 +1,9 @@
-"""Follows the flows of a small cluster between the map's polls, as ``podwire diagnose`` does."""
+"""Follows the flows of a small cluster between the map's polls, as ``podwire diagnose`` does.
+
+Some faults, such as a stray iptables rule, show only when the nodes walk a packet through their
+stacks.  Such a *round* takes too long to be part of a poll, so it runs in the background, on the
+evidence of the newest poll.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +13,11 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.lasting_findings import findings_of
+from podwire.emulator.map.core.keys import finding_identity
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.finding import Finding, Subject
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
 
@@ -19,17 +25,19 @@ if TYPE_CHECKING:
 TIME_SHARE: Final = 0.1
 # A machine that hangs prolongs a round without using the CPU.
 MAX_PAUSE_S: Final = 10.0
+# The least pause after a round without findings.
 HEALTHY_PAUSE_S: Final = 2.0
 
 
 class WatchedOutcomes:
-    """``findings`` are those that only the nodes can derive, and that two rounds have had."""
+    """Runs the rounds, and keeps their results."""
 
     def __init__(self, transport: Connector) -> None:
         self._transport = transport
         self._next: asyncio.Queue[tuple[Evidence, ClusterStatus]] = asyncio.Queue(1)
+        # The findings that only the nodes can derive, and that two rounds in a row have had.
         self.findings: list[Finding] = []
-        # The last round had a finding for the first time.
+        # Whether the last round had a finding for the first time.
         self.is_unconfirmed = False
 
     def offer(self, evidence: Evidence, status: ClusterStatus) -> None:
@@ -39,19 +47,32 @@ class WatchedOutcomes:
         self._next.put_nowait((evidence, status))
 
     async def run(self) -> None:
-        """Take rounds until cancelled."""
-        clock = asyncio.get_running_loop().time
-        earlier: set[object] = set()
+        """Run rounds until cancelled."""
+        loop = asyncio.get_running_loop()
+        previous: dict[tuple[str, Subject], Finding] = {}
         while True:
             evidence, status = await self._next.get()
-            started = clock()
-            with suggesting_for(status["name"]):
-                checked = {(each.kind, each.subject) for each in causes.diagnose(evidence)}
-                found = await findings_of(evidence, status, self._transport)
-            new = {(each.kind, each.subject): each for each in found if not each.is_note}
-            # The nodes can have changed since the evidence was read.
-            self.findings = [new[key] for key in new if key in earlier and key not in checked]
-            earlier = {*new.keys() - checked}
-            self.is_unconfirmed = len(earlier) > len(self.findings)
-            pause_s = min(MAX_PAUSE_S, (clock() - started) / TIME_SHARE)
-            await asyncio.sleep(pause_s if earlier else max(pause_s, HEALTHY_PAUSE_S))
+            started = loop.time()
+            current = await self._round(evidence, status)
+            # One round is not enough: the nodes can have changed since the evidence was read.
+            self.findings = [current[identity] for identity in current if identity in previous]
+            self.is_unconfirmed = len(current) > len(self.findings)
+            previous = current
+            pause_s = min(MAX_PAUSE_S, (loop.time() - started) / TIME_SHARE)
+            if not current:
+                pause_s = max(pause_s, HEALTHY_PAUSE_S)
+            await asyncio.sleep(pause_s)
+
+    async def _round(
+        self, evidence: Evidence, status: ClusterStatus
+    ) -> dict[tuple[str, Subject], Finding]:
+        """Return the findings that the evidence alone does not give, by their identity."""
+        with suggesting_for(status["name"]):
+            known_to_poller = set(map(finding_identity, causes.diagnose(evidence)))
+            all_findings = await findings_of(evidence, status, self._transport)
+        additional = {}
+        for finding in all_findings:
+            identity = finding_identity(finding)
+            if not finding.is_note and identity not in known_to_poller:
+                additional[identity] = finding
+        return additional

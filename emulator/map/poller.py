@@ -1,4 +1,13 @@
-"""Observes a cluster repeatedly; nothing that fails in it delays the rest."""
+"""Observes a cluster repeatedly, and diagnoses what it sees.
+
+The map matters most when a part of the cluster is broken, so a poll never depends on any one part.
+Background tasks keep the newest value of each source: the ``status``, the API's ``objects``, the
+state of each of the ``machines``, and the ``outcomes`` of flows.  A poll requests fresh values,
+waits a short time for them, and then works with whatever it has.  A late response counts for the
+next poll, and a machine that stays late is reported as silent.
+
+``core.pace`` explains how often a poll runs, and which machines it reads.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +16,6 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggesting_for
-from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes, outcomes
 from podwire.emulator.diagnosis.daemons import dns_reviews
@@ -22,6 +30,7 @@ from podwire.emulator.map.core.traffic import Traffic
 from podwire.emulator.map.machines import WatchedMachine
 from podwire.emulator.map.objects import WatchedObjects
 from podwire.emulator.map.outcomes import WatchedOutcomes
+from podwire.emulator.map.status import WatchedStatus
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -36,11 +45,12 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.events import EventLog
 
 # The first poll waits this much longer, because nodes load code and all objects are listed.
-FIRST_PATIENCE_S: Final = 3.0
-STATUS_TIMEOUT_S: Final = 10.0
+FIRST_POLL_EXTRA_S: Final = 3.0
 # A review of cluster DNS costs its nodes time for each Service, so it gets a bounded share.
 DNS_INTERVAL_S: Final = 2.0
 DNS_TIME_SHARE: Final = 0.02
+# The weight of the last poll in the moving average of the cost.
+_COST_WEIGHT: Final = 0.25
 
 
 class Poller:
@@ -48,6 +58,7 @@ class Poller:
 
     def __init__(
         self,
+        *,
         api: RestClient,
         status: Callable[[], Awaitable[ClusterStatus]],
         transport: Connector,
@@ -56,276 +67,361 @@ class Poller:
         clock: Callable[[], float],
         rationing: pace.Rationing | None,
     ) -> None:
-        self._fetch_status, self._transport, self._group = status, transport, group
-        self._events, self._clock, self._rationing = events, clock, rationing
-        self._news = asyncio.Event()
+        self._transport = transport
+        self._group = group
+        self._events = events
+        self._clock = clock
+        self._rationing = rationing
         self._slowdown = pace.RATIONED_SLOWDOWN if rationing else 1
+
+        # The sources, and the event by which they report a change since the last poll.
+        self._changed = asyncio.Event()
+        self._status = WatchedStatus(status, group)
         self._objects = WatchedObjects(api, self._object_changed, self._slowdown)
         self._outcomes = WatchedOutcomes(transport)
-        self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
-        self._status: ClusterStatus | None = None
-        self._status_error = ""
-        self._status_read = asyncio.Event()
-        self._status_read.set()
-        # That of the last poll.
-        self._topology: object = None
-        self._no_early_poll_until = 0.0
-        # The machines that the last poll read because they had changed.
-        self._recent: set[str] = set()
-        self._is_unconfirmed = self._is_busy = False
-        self._silent: set[str] = set()
-        self._asked_cost_s = 0.0
-        self._earlier: list[Finding] = []
+        self._machines: dict[str, WatchedMachine] = {}
+        self._machine_tasks: dict[str, asyncio.Task[None]] = {}
         self._dns_reviews: dict[str, DnsReview] = {}
+
+        # What the last poll saw.
+        self._topology: object = None
+        self._silent: set[str] = set()
+        self._recently_changed: set[str] = set()
+        self._candidate_findings: list[Finding] = []
+        # Whether some of these findings are not shown until a second poll confirms them.
+        self._is_unconfirmed = False
         self._traffic = Traffic(clock())
-        self._cost_s = 0.0
+
+        # The CPU time of the last poll here and on the machines, and the average of the former.
+        self._own_cost_s = 0.0
+        self._responses_cost_s = 0.0
         self._average_cost_s = 0.0
+        self._no_early_poll_until = 0.0
+        self._is_host_busy = False
 
     def add_cost(self, seconds: float) -> None:
         """Count time that was spent on the last observation towards the interval."""
-        self._cost_s += seconds
+        self._own_cost_s += seconds
 
     async def poll(self, selected: Collection[str]) -> Observation:
-        """Observe the cluster once; raises PodwireError if its status was never available."""
-        is_first = self._status is None
+        """Observe the cluster once; ``selected`` has the keys that the viewers have selected.
+
+        Raises PodwireError if the cluster's status was never available.
+        """
+        is_first = self._status.newest is None
         status = await self._read_status()
         if is_first:
-            self._group.create_task(self._objects.run(status["network"]), name="map.objects")
-            self._group.create_task(self._outcomes.run(), name="map.outcomes")
-            self._group.create_task(self._sweep(), name="map.sweep")
-            self._group.create_task(self._review_dns(), name="map.dns")
+            self._start_tasks(status)
         if self._rationing and status.get("topology") != self._topology:
             self._rationing.changed()
         self._topology = status.get("topology")
-        self._follow(status)
-        count = len(self._machines)
-        self._average_cost_s += (self._cost_s - self._average_cost_s) / 4
-        interval_s, self._cost_s = pace.interval_s(count, self._average_cost_s), 0.0
-        asked = [each for each in self._to_read(selected, is_first=is_first) if each.ask()]
-        awaited = [each.replied for each in asked]
-        patience_s = pace.patience_s(count, len(asked))
-        self._asked_cost_s = 0.0 if is_first else pace.responses_s(count, len(asked))
-        if is_first:
-            patience_s += FIRST_PATIENCE_S
-            if not why_down(status["controlplane"]):
-                awaited.append(self._objects.has_result)
-        await _all_set(awaited, patience_s)
-        if self._rationing:
-            self._rationing.polled(has_news=self._news.is_set())
-        self._news.clear()
-        if any(each.has_changed and not each.is_asked for each, _ in self._machines.values()):
-            self._news.set()
+        self._update_connections(status)
+        interval_s = self._next_interval_s()
+        await self._read_machines(status, selected, is_first=is_first)
+        self._reset_changed()
+
         loop = asyncio.get_running_loop()
         started = loop.time()
         # The map does not know which cluster the viewer's shell has selected.
         with suggesting_for(status["name"]):
-            seen = self._observe(status, interval_s)
+            observation = self._observe(status, interval_s)
         await asyncio.sleep(0)  # the loop's time may be cached
         self.add_cost(loop.time() - started)
-        return seen
+        return observation
+
+    async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
+        """Wait until the next poll is due, or ``refresh`` is set.
+
+        ``started`` is the loop's time at the start of the last poll.
+        """
+        if self._is_large:
+            await self._pause_until_change(started, interval_s, refresh)
+        else:
+            await self._pause_for_interval(started, interval_s, refresh)
 
     @property
     def _is_large(self) -> bool:
         return len(self._machines) > pace.MAX_COMPLETE_MACHINES
 
-    def _to_read(self, selected: Collection[str], *, is_first: bool) -> list[WatchedMachine]:
-        machines = [each for each, _ in self._machines.values()]
+    async def _read_status(self) -> ClusterStatus:
+        return await self._status.read(pace.response_timeout_s(len(self._machines)))
+
+    def _start_tasks(self, status: ClusterStatus) -> None:
+        self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+        self._group.create_task(self._outcomes.run(), name="map.outcomes")
+        self._group.create_task(self._sweep(), name="map.sweep")
+        self._group.create_task(self._review_dns(), name="map.dns")
+
+    def _object_changed(self, node: str) -> None:
+        self._changed.set()
+        if node in self._machines:
+            self._machines[node].changed()
+
+    def _update_connections(self, status: ClusterStatus) -> None:
+        """Connect to new machines, and leave those that were removed or have a fault."""
+        addresses = {}
+        for component in machines_of(status):
+            if not why_down(component):
+                addresses[component["name"]] = component["control"]
+        for name, machine in list(self._machines.items()):
+            if addresses.get(name) != machine.address:
+                self._machine_tasks.pop(name).cancel()
+                del self._machines[name]
+        for name, address in addresses.items():
+            if name in self._machines:
+                continue
+            machine = WatchedMachine(
+                name, address, self._transport, phase=len(self._machines), notify=self._changed.set
+            )
+            self._machines[name] = machine
+            self._machine_tasks[name] = self._group.create_task(
+                machine.run(len(addresses), self._slowdown), name=f"map.machine.{name}"
+            )
+
+    def _next_interval_s(self) -> float:
+        """Add the last poll's cost to the average, and return the interval that this allows."""
+        self._average_cost_s += (self._own_cost_s - self._average_cost_s) * _COST_WEIGHT
+        self._own_cost_s = 0.0
+        return pace.interval_s(len(self._machines), self._average_cost_s)
+
+    async def _read_machines(
+        self, status: ClusterStatus, selected: Collection[str], *, is_first: bool
+    ) -> None:
+        """Request the complete states of the machines, and wait a short time for the responses."""
+        machines = list(self._machines.values())
         if self._is_large and not is_first:
-            changed = [each for each in machines if each.has_changed and not each.is_asked]
-            changed.sort(key=lambda each: each.read_at)
+            machines = self._choose_machines(selected)
+        responses = []
+        for machine in machines:
+            machine.needs_complete = True
+            if machine.request_state():
+                responses.append(machine.replied)
+        timeout_s = pace.response_timeout_s(len(self._machines), len(responses))
+        if is_first:
+            timeout_s += FIRST_POLL_EXTRA_S
+            if not why_down(status["controlplane"]):
+                responses.append(self._objects.has_result)
+        else:
+            self._responses_cost_s = pace.responses_s(len(self._machines), len(responses))
+        await _wait_for_all(responses, timeout_s)
+
+    def _choose_machines(self, selected: Collection[str]) -> list[WatchedMachine]:
+        """Return the machines that a poll of a large cluster reads: changed, silent or selected."""
+        changed = [machine for machine in self._machines.values() if machine.has_unread_change]
+        changed.sort(key=lambda machine: machine.read_at)
+        names = set(self._silent)
+        if self._is_unconfirmed:
             # A finding lasts only if a second reading has it too.
-            names = self._recent if self._is_unconfirmed else set()
-            self._recent = {each.name for each in changed[: pace.MAX_CHANGED_MACHINES]}
-            names = names | self._recent
-            machines = [
-                each
-                for each in machines
-                if each.name in names
-                or each.name in self._silent
-                or key("machine", each.name) in selected
-            ]
-        for each in machines:
-            each.needs_complete = True
-        return machines
+            names |= self._recently_changed
+        self._recently_changed = {machine.name for machine in changed[: pace.MAX_CHANGED_MACHINES]}
+        names |= self._recently_changed
+        chosen = []
+        for name, machine in self._machines.items():
+            if name in names or key("machine", name) in selected:
+                chosen.append(machine)
+        return chosen
+
+    def _reset_changed(self) -> None:
+        """Clear the report of changes, unless some of them are left for the next poll."""
+        if self._rationing:
+            self._rationing.polled(has_changed=self._changed.is_set())
+        self._changed.clear()
+        if any(machine.has_unread_change for machine in self._machines.values()):
+            self._changed.set()
+
+    def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
+        """Derive everything that the viewers see from the newest values of the sources."""
+        evidence = self._evidence(status)
+        now = self._clock()
+        self._silent = set(evidence.silent)
+        findings = self._diagnose(evidence, status)
+        kept = last_known(findings, evidence, self._events.last)
+
+        reports = {name: machine.take_traffic() for name, machine in self._machines.items()}
+        read_at = {name: machine.read_at for name, machine in self._machines.items()}
+        # The machines' times are the loop's, but the timers need Unix time.
+        to_unix_time = now - asyncio.get_running_loop().time()
+        read_at_unix = {name: at + to_unix_time for name, at in read_at.items()}
+        self._traffic.update(evidence, reports, now, read_at)
+        snapshot = Snapshot(
+            evidence=evidence,
+            findings=(*findings, *map(as_last_known, kept)),
+            flows=self._traffic.flows(),
+            loads=self._traffic.loads(),
+            nic_loads=self._traffic.nic_loads(),
+            last_known=kept,
+        )
+
+        components = (status["etcd"], status["controlplane"], *machines_of(status))
+        restarts = {component["name"]: component.get("restarts", 0) for component in components}
+        self._events.observe(snapshot, restarts, now)
+        return Observation(
+            cluster=status["name"],
+            snapshot=snapshot,
+            events=self._events.newest_first(),
+            timers=timers(evidence, read_at_unix, status.get("not_ready_after_s", 0.0), now),
+            interval_s=interval_s,
+            stale=self._staleness(evidence),
+        )
+
+    def _evidence(self, status: ClusterStatus) -> Evidence:
+        self._check_host_load()
+        # The state of each machine, or why it has none.  One that has yet to respond has no entry.
+        states: dict[str, NodeState | str] = {}
+        for component in machines_of(status):
+            if state := why_down(component) or self._state_of(component):
+                states[component["name"]] = state
+        api_error = self._objects.error(self._response_limit_s(status["controlplane"]))
+        api_error = why_down(status["controlplane"]) or api_error
+        evidence = evidence_of(
+            status, states, self._objects.objects(), api_error, self._objects.dns_logs
+        )
+        return evidence.with_facts(
+            dns_reviews=self._dns_reviews, api_tls_failure=self._objects.tls_failure
+        )
+
+    def _state_of(self, component: ComponentStatus) -> NodeState | str | None:
+        """Return why a running machine counts as silent, or else its newest state."""
+        machine = self._machines[component["name"]]
+        limit_s = self._response_limit_s(component) if machine.has_request else 0.0
+        return machine.error(limit_s) or machine.state
+
+    def _diagnose(self, evidence: Evidence, status: ClusterStatus) -> list[Finding]:
+        """Return the findings; one that may be transient counts only if it was seen before."""
+        if evidence.api_error:
+            # Old objects are drawn, but nothing is concluded from them.
+            evidence = without_objects(evidence, evidence.api_error)
+        candidates = causes.diagnose(evidence)
+        earlier = self._candidate_findings
+        if self._events.last:
+            earlier = [*earlier, *self._events.last.findings]
+        findings = causes.lasting(candidates, earlier)
+        self._candidate_findings = candidates
+        self._is_unconfirmed = len(findings) < len(candidates)
+        if self._is_large:
+            # A large cluster's states are too old and too brief for following flows.
+            return findings
+        if not self._rationing or self._rationing.take_round(self._outcomes.is_unconfirmed):
+            self._outcomes.offer(evidence, status)
+        return outcomes.joined(findings, self._outcomes.findings)
+
+    def _staleness(self, evidence: Evidence) -> str:
+        """Return the sentence that says which part of the picture is out of date, or ""."""
+        if self._status.error:
+            return f"The list of machines is the last known one: {self._status.error}"
+        if evidence.api_error:
+            return f"Pods and Services are the last known ones: {evidence.api_error}"
+        return ""
+
+    def _response_limit_s(self, component: ComponentStatus) -> float:
+        """Return how long a response of a component may take."""
+        # A "slow" fault stops the process for this long at a time.
+        pause_s = component.get("pause_s", 0.0)
+        pid = component.get("pid")
+        if pid and not pause_s and is_suspended(pid):
+            return 0.0
+        return pace.silent_after_s(len(self._machines), is_busy=self._is_host_busy) + pause_s
+
+    def _check_host_load(self) -> None:
+        machines = self._machines.values()
+        late = [
+            machine for machine in machines if machine.has_request or machine.misses_heartbeat()
+        ]
+        self._is_host_busy = len(late) > pace.MAX_LATE_MACHINES
+
+    async def _pause_for_interval(
+        self, started: float, interval_s: float, refresh: asyncio.Event
+    ) -> None:
+        """Wait for one interval; with rationing, for several while the cluster is quiet."""
+        loop = asyncio.get_running_loop()
+        await _wait_for_all([refresh], started + interval_s - loop.time())
+        if self._rationing is None:
+            return
+        end = started + self._rationing.quiet_interval_s
+        while loop.time() < end and not refresh.is_set() and not self._changed.is_set():
+            await _wait_for_all([refresh], interval_s)
+
+    async def _pause_until_change(
+        self, started: float, interval_s: float, refresh: asyncio.Event
+    ) -> None:
+        """Wait for the long interval of a large cluster, which ends early if something changes."""
+        loop = asyncio.get_running_loop()
+        end = started + interval_s
+        if self._is_unconfirmed:
+            end = min(end, started + pace.CONFIRM_AFTER_S)
+        status_read_at = loop.time()
+        while loop.time() < end and not refresh.is_set() and not self._changed.is_set():
+            await _wait_for_all([self._changed], min(end - loop.time(), pace.CONFIRM_AFTER_S))
+            self._check_heartbeats()
+            # No machine reports an injected fault; it shows only in the status.
+            is_status_due = loop.time() >= status_read_at + pace.STATUS_INTERVAL_S
+            if is_status_due and not self._changed.is_set():
+                status_read_at = loop.time()
+                status = await self._read_status()
+                if status.get("topology") != self._topology:
+                    break
+        # Constant changes must not cause constant polls.
+        cost_s = self._own_cost_s + self._responses_cost_s
+        self._no_early_poll_until = pace.next_early_poll(self._no_early_poll_until, started, cost_s)
+        await _wait_for_all([refresh], self._no_early_poll_until - loop.time())
+
+    def _check_heartbeats(self) -> None:
+        """Query the machines that miss their heartbeats, and report a change if one is silent."""
+        self._check_host_load()
+        if not self._status.newest:
+            return
+        for component in machines_of(self._status.newest):
+            machine = self._machines.get(component["name"])
+            if machine is None or machine.name in self._silent or not machine.misses_heartbeat():
+                continue
+            limit_s = self._response_limit_s(component)
+            # A busy host delays many heartbeats, and querying all those would make that worse.
+            if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
+                machine.request_state()
+            if machine.error(limit_s):
+                self._changed.set()
 
     async def _sweep(self) -> None:
         """Read the machines of a large cluster in turn, for what changes without a report."""
         while True:
-            step_s = pace.sweep_s(len(self._machines)) / max(1, len(self._machines))
             if not self._is_large:
                 await asyncio.sleep(pace.MIN_SWEEP_S)
                 continue
-            for machine, _ in list(self._machines.values()):
+            machines = list(self._machines.values())
+            step_s = pace.sweep_s(len(machines)) / len(machines)
+            for machine in machines:
                 await asyncio.sleep(step_s)
-                if not (machine.has_changed or self._is_busy):
-                    machine.ask()
+                if not machine.has_changed and not self._is_host_busy:
+                    machine.request_state()
 
     async def _review_dns(self) -> None:
         """Check the answers of cluster DNS periodically; a problem must be seen twice."""
-        clock, pause_s = asyncio.get_running_loop().time, DNS_INTERVAL_S
-        earlier: dict[str, DnsReview] = {}
+        loop = asyncio.get_running_loop()
+        pause_s = DNS_INTERVAL_S
+        previous: dict[str, DnsReview] = {}
         while True:
             await asyncio.sleep(pause_s)
-            if self._rationing and not self._rationing.take_review(earlier != self._dns_reviews):
+            is_unconfirmed = previous != self._dns_reviews
+            if self._rationing and not self._rationing.take_review(is_unconfirmed):
                 continue
-            if self._status and (last := self._events.last) and not last.evidence.api_error:
-                started = clock()
-                found = await dns_reviews(last.evidence, self._status, self._transport)
-                lasting = {pod: each for pod, each in found.items() if each == earlier.get(pod)}
-                if lasting != self._dns_reviews:
-                    self._news.set()
-                self._dns_reviews, earlier = lasting, found
-                pause_s = max(DNS_INTERVAL_S, (clock() - started) / DNS_TIME_SHARE)
-
-    async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
-        """Wait for the end of an interval or ``refresh``; in a large cluster, also for news."""
-        loop = asyncio.get_running_loop()
-        now, end = loop.time(), started + interval_s
-        if not self._is_large:
-            await _all_set([refresh], end - now)
-            end = started + (self._rationing.quiet_interval_s if self._rationing else 0.0)
-            while loop.time() < end and not refresh.is_set() and not self._news.is_set():
-                await _all_set([refresh], interval_s)
-            return
-        if self._is_unconfirmed:
-            end = min(end, started + pace.CONFIRM_AFTER_S)
-        checked_at = now
-        while (now := loop.time()) < end and not refresh.is_set() and not self._news.is_set():
-            await _all_set([self._news], min(end - now, pace.CONFIRM_AFTER_S))
-            self._check_heartbeats()
-            if loop.time() >= checked_at + pace.STATUS_INTERVAL_S and not self._news.is_set():
-                checked_at = loop.time()
-                if (await self._read_status()).get("topology") != self._topology:
-                    break
-        self._no_early_poll_until = pace.next_early_poll(
-            self._no_early_poll_until, started, self._cost_s + self._asked_cost_s
-        )
-        await _all_set([refresh], self._no_early_poll_until - loop.time())
-
-    def _check_load(self) -> None:
-        late = sum(each.is_asked or each.is_quiet() for each, _ in self._machines.values())
-        self._is_busy = late > pace.MAX_LATE_MACHINES
-
-    def _check_heartbeats(self) -> None:
-        """Ask the machines that miss their heartbeats; it is news if one counts as silent."""
-        self._check_load()
-        if not self._status:
-            return
-        for each in machines_of(self._status):
-            name = each["name"]
-            if name in self._machines and name not in self._silent:
-                machine, _ = self._machines[name]
-                if not machine.is_quiet():
-                    continue
-                limit_s = self._limit_s(each)
-                # A busy host delays many heartbeats, and asking them all would make that worse.
-                if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
-                    machine.ask()
-                if machine.error(limit_s):
-                    self._news.set()
-
-    async def _read_status(self) -> ClusterStatus:
-        """Return the newest status, without waiting long for a supervisor that is stuck."""
-        if self._status_read.is_set():
-            self._status_read.clear()
-            self._group.create_task(self._fetch(), name="map.status")
-        patience_s = pace.patience_s(len(self._machines))
-        await _all_set([self._status_read], None if self._status is None else patience_s)
-        if self._status is None:
-            raise PodwireError(self._status_error)
-        return self._status
-
-    async def _fetch(self) -> None:
-        try:
-            async with asyncio.timeout(STATUS_TIMEOUT_S):
-                self._status, self._status_error = await self._fetch_status(), ""
-        except (PodwireError, OSError) as error:
-            self._status_error = str(error) or "the cluster's supervisor does not respond"
-        self._status_read.set()
-
-    def _limit_s(self, component: ComponentStatus) -> float:
-        """Return how long a response of a component may take."""
-        pause_s, pid = component.get("pause_s", 0.0), component.get("pid")
-        if pid and not pause_s and is_suspended(pid):
-            return 0.0
-        return pace.silent_after_s(len(self._machines), is_busy=self._is_busy) + pause_s
-
-    def _object_changed(self, node: str) -> None:
-        self._news.set()
-        if node in self._machines:
-            self._machines[node][0].changed()
-
-    def _follow(self, status: ClusterStatus) -> None:
-        """Connect to new machines, and leave those that were removed or have a fault."""
-        wanted = {m["name"]: m["control"] for m in machines_of(status) if not why_down(m)}
-        for name, (machine, task) in list(self._machines.items()):
-            if wanted.get(name) != machine.address:
-                task.cancel()
-                del self._machines[name]
-        for name, address in wanted.items():
-            if name not in self._machines:
-                machine = WatchedMachine(
-                    name, address, self._transport, len(self._machines), self._news.set
-                )
-                running = machine.run(len(wanted), self._slowdown)
-                task = self._group.create_task(running, name=f"map.machine.{name}")
-                self._machines[name] = (machine, task)
-
-    def _evidence(self, status: ClusterStatus) -> Evidence:
-        self._check_load()
-        states: dict[str, NodeState | str] = {}
-        for each in machines_of(status):
-            name = each["name"]
-            if why := why_down(each):
-                states[name] = why
+            status, snapshot = self._status.newest, self._events.last
+            if not status or not snapshot or snapshot.evidence.api_error:
                 continue
-            machine, _ = self._machines[name]
-            limit_s = self._limit_s(each) if machine.is_asked else 0.0
-            if found := machine.error(limit_s) or machine.state:
-                states[name] = found
-        api_error = self._objects.error(self._limit_s(status["controlplane"]))
-        api_error = why_down(status["controlplane"]) or api_error
-        return evidence_of(
-            status, states, self._objects.objects(), api_error, self._objects.dns_logs
-        ).with_facts(dns_reviews=self._dns_reviews, api_tls_failure=self._objects.tls_failure)
-
-    def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
-        evidence, now = self._evidence(status), self._clock()
-        # Old objects are drawn, but nothing is concluded from them.
-        current = without_objects(evidence, evidence.api_error) if evidence.api_error else evidence
-        found = causes.diagnose(current)
-        last = self._events.last
-        self._earlier += last.findings if last else ()
-        findings, self._earlier = causes.lasting(found, self._earlier), found
-        self._is_unconfirmed, self._silent = len(findings) < len(found), set(evidence.silent)
-        # A large cluster's states are too old and too brief for following flows.
-        if not self._is_large:
-            if not self._rationing or self._rationing.take_round(self._outcomes.is_unconfirmed):
-                self._outcomes.offer(current, status)
-            findings = outcomes.joined(findings, self._outcomes.findings)
-        reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
-        offset = now - asyncio.get_running_loop().time()
-        read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
-        loop_times = {name: each.read_at for name, (each, _) in self._machines.items()}
-        self._traffic.update(evidence, reports, now, loop_times)
-        kept = last_known(findings, evidence, last)
-        shown = (*findings, *map(as_last_known, kept))
-        rates = self._traffic.flows(), self._traffic.loads(), self._traffic.nic_loads()
-        snapshot = Snapshot(evidence, shown, *rates, last_known=kept)
-        components = (status["etcd"], status["controlplane"], *machines_of(status))
-        self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
-        running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)
-        stale = ""
-        if self._status_error:
-            stale = f"The list of machines is the last known one: {self._status_error}"
-        elif evidence.api_error:
-            stale = f"Pods and Services are the last known ones: {evidence.api_error}"
-        events = self._events.newest_first()
-        return Observation(status["name"], snapshot, events, running, interval_s, stale)
+            started = loop.time()
+            reviews = await dns_reviews(snapshot.evidence, status, self._transport)
+            confirmed = {
+                pod: review for pod, review in reviews.items() if review == previous.get(pod)
+            }
+            if confirmed != self._dns_reviews:
+                self._changed.set()
+            self._dns_reviews = confirmed
+            previous = reviews
+            pause_s = max(DNS_INTERVAL_S, (loop.time() - started) / DNS_TIME_SHARE)
 
 
-async def _all_set(events: Iterable[asyncio.Event], timeout_s: float | None) -> None:
+async def _wait_for_all(events: Iterable[asyncio.Event], timeout_s: float) -> None:
+    """Return when all events are set, or after the timeout."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
-            for each in events:
-                await each.wait()
+            for event in events:
+                await event.wait()

@@ -1,4 +1,10 @@
-"""Merges the protocol events of a cluster's nodes into the stream of one viewer."""
+"""Merges the protocol events of a cluster's nodes into the stream of one viewer.
+
+The page's Protocol view draws the nodes on a *ring*, with the messages between them.  The stream
+subscribes to each node on the ring, and adds what the nodes cannot report themselves: injected
+faults, and that a node is down.  Five times a second, it sends a line with the pending events.  The
+first line also describes the protocol, and a line lists the ring's nodes whenever they change.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +22,7 @@ from podwire.emulator.net.faults import HANG, SLOW, LinkFault, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 
     from podwire.emulator.host.control.node_state import ProtocolEvent
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
@@ -46,40 +52,52 @@ class ProtocolStream:
         transport: Connector,
         clock: Callable[[], float],
     ) -> None:
-        self._status, self._transport, self._clock = status, transport, clock
+        self._status = status
+        self._transport = transport
+        self._clock = clock
+        # The events for the next line.
         self._pending: list[ProtocolEvent] = []
         self._nodes: dict[str, ComponentStatus] = {}
+        # The task that subscribes to each node on the ring.
         self._ring: dict[str, asyncio.Task[None]] = {}
-        # Why nodes give no events, and the faults, as they were last reported.
+        # As they were last reported: the state and the text of each node that gives no events, and
+        # the injected faults.
         self._absent: dict[str, tuple[str, str]] = {}
         self._faults: list[Fault] | None = None
 
     async def lines(self, wanted: Collection[str] = ()) -> AsyncGenerator[Json, None]:
-        """Yield the stream's lines; raises UsageError without a view, or for an unknown node."""
+        """Yield the stream's lines; the ``wanted`` nodes are the first to get places on the ring.
+
+        Raises UsageError if the pod network has no protocol view, or a wanted node does not exist.
+        """
         status = await self._status()
-        if (view := networks.find(status["network"]).protocol_view) is None:
-            raise UsageError(f"the network {status['network']} has no protocol view")
-        if unknown := set(wanted).difference(each["name"] for each in status["nodes"]):
+        line: Json = {"protocol": _describe_protocol(status)}
+        if unknown := set(wanted).difference(node["name"] for node in status["nodes"]):
             raise UsageError(f"protocol: the cluster has no node {min(unknown)!r}")
-        line: Json = {"protocol": {"name": view[0], **yaml.safe_load(view[1].read_text("utf-8"))}}
-        if routers := status.get("routers"):
-            line["protocol"]["routers"] = [each["name"] for each in routers]
         self._update(status, wanted, self._clock())
-        polling, shown = asyncio.create_task(self._poll(wanted), name="map.protocol"), None
+        polling = asyncio.create_task(self._poll(wanted), name="map.protocol")
+        sent_ring = None
         try:
             while not polling.done():
-                ring = [each for each in self._nodes if each in self._ring]
-                if shown != (now := {"nodes": ring, "omitted": len(self._nodes) - len(ring)}):
-                    line |= (shown := now)
-                events, self._pending = sorted(self._pending, key=lambda each: each["t"]), []
+                ring = self._describe_ring()
+                if ring != sent_ring:
+                    line |= ring
+                    sent_ring = ring
+                events = sorted(self._pending, key=lambda event: event["t"])
+                self._pending = []
                 yield {**line, "now": self._clock(), "events": events}
                 line = {}
                 await asyncio.sleep(INTERVAL_S)
-            polling.result()
+            polling.result()  # raises the error that has ended it
         finally:
-            for task in (tasks := [polling, *self._ring.values()]):
+            tasks = [polling, *self._ring.values()]
+            for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
+
+    def _describe_ring(self) -> Json:
+        names = [name for name in self._nodes if name in self._ring]
+        return {"nodes": names, "omitted": len(self._nodes) - len(names)}
 
     async def _poll(self, wanted: Collection[str]) -> None:
         while True:
@@ -90,68 +108,97 @@ class ProtocolStream:
                 self._update(await self._status(), wanted, read_at)
 
     def _update(self, status: ClusterStatus, wanted: Collection[str], at: float) -> None:
-        """Fill the ring, and report changed faults."""
-        self._nodes = nodes = {each["name"]: each for each in status["nodes"]}
-        faults = [ActiveFault.from_json(each).fault for each in status["topology"]["faults"]]
-        for name in self._ring.keys() - nodes.keys():
+        """Follow a new status: update the ring, and report changed faults with the time ``at``."""
+        self._nodes = {node["name"]: node for node in status["nodes"]}
+        faults = [ActiveFault.from_json(active).fault for active in status["topology"]["faults"]]
+        self._drop_removed_nodes()
+        self._fill_ring(wanted, faults)
+        faults = self._not_shown_by_nodes(faults, status["network"])
+        if faults != self._faults:
+            self._pending.append(_faults_event(self._faults, faults, at))
+            self._faults = faults
+
+    def _drop_removed_nodes(self) -> None:
+        for name in self._ring.keys() - self._nodes.keys():
             self._ring.pop(name).cancel()
             self._absent.pop(name, None)
             text = f"{name} was removed from the cluster"
             self._pending.append({"t": self._clock(), "kind": "note", "text": text})
-        faulty = {target.name for each in _links(faults) for target in each.targets}
-        faulty.update(name for name, each in nodes.items() if why_down(each))
-        for name in sorted(nodes, key=lambda each: (each not in wanted, each not in faulty)):
-            if name in self._ring and name not in self._absent and why_down(nodes[name]):
-                self._ring.pop(name).cancel()  # its subscription would end only with a timeout
+
+    def _fill_ring(self, wanted: Collection[str], faults: Sequence[Fault]) -> None:
+        """Subscribe to nodes while the ring has room: first wanted ones, then faulty ones."""
+        down = {name for name, node in self._nodes.items() if why_down(node)}
+        faulty = set(down)
+        for fault in _between_machines(faults):
+            faulty.update(target.name for target in fault.targets)
+        for name in sorted(self._nodes, key=lambda name: (name not in wanted, name not in faulty)):
+            if name in self._ring and name in down and name not in self._absent:
+                # Its subscription would end only with a timeout; a new one reports it immediately.
+                self._ring.pop(name).cancel()
             if name not in self._ring and len(self._ring) < MAX_NODES:
                 self._ring[name] = asyncio.create_task(self._follow(name), name="map.protocol.node")
-        # The status of a node on the ring shows that it or its daemon is stopped.
-        daemon = networks.find(status["network"]).units[0]
-        places = {place for name in self._ring for place in (name, f"{name}/{daemon}")}
-        faults = [
-            each
-            for each in faults
-            if not (isinstance(each, ProcessFault) and each.kind != SLOW and each.place in places)
-        ]
-        if faults != self._faults:
-            self._pending.append(_links_event(self._faults, faults, at))
-            self._faults = faults
+
+    def _not_shown_by_nodes(self, faults: Sequence[Fault], network: str) -> list[Fault]:
+        """Leave out what stops a node on the ring or its daemon, which the node's status shows."""
+        daemon = networks.find(network).units[0]
+        places_on_ring = set()
+        for name in self._ring:
+            places_on_ring |= {name, f"{name}/{daemon}"}
+        remaining = []
+        for fault in faults:
+            if (
+                isinstance(fault, ProcessFault)
+                and fault.kind != SLOW
+                and fault.place in places_on_ring
+            ):
+                continue
+            remaining.append(fault)
+        return remaining
 
     async def _follow(self, name: str) -> None:
-        """Subscribe to a node again and again, and report why it gives no events."""
+        """Subscribe to a node repeatedly, and report why it gives no events."""
         while True:
+            node = self._nodes[name]
             try:
-                if why := why_down(node := self._nodes[name]):
-                    self._report(name, "hung" if node.get("fault") == HANG else "down", why)
+                if reason := why_down(node):
+                    state = "hung" if node.get("fault") == HANG else "down"
+                    self._report_absence(name, state, reason)
                 elif len(self._pending) < MAX_PENDING:
-                    await self._read(name, node)
+                    await self._subscribe(name, node)
             except (PodwireError, OSError) as error:
                 if UNKNOWN_METHOD in str(error):
-                    self._report(name, "unsupported", f"{name} runs a release without events")
+                    self._report_absence(
+                        name, "unsupported", f"{name} runs a release without events"
+                    )
                 else:
                     state = "hung" if isinstance(error, TimeoutError) else "down"
-                    self._report(name, state, f"{name} does not respond")
+                    self._report_absence(name, state, f"{name} does not respond")
             await asyncio.sleep(INTERVAL_S)
 
-    async def _read(self, name: str, node: ComponentStatus) -> None:
-        # The clock of another machine is set to this one's.
+    async def _subscribe(self, name: str, node: ComponentStatus) -> None:
+        """Collect a node's events until its stream ends, or too many are pending."""
+        # A node on another machine gets this one's time, because their clocks may differ.
         now = self._clock() if node.get("remote_pid") else 0.0
-        ignored = [each for each in self._nodes if each not in self._ring]
+        not_on_ring = [other for other in self._nodes if other not in self._ring]
         async with (
             NodeClient(node["control"], self._transport) as client,
-            contextlib.aclosing(client.protocol(now, ignored)) as batches,
+            contextlib.aclosing(client.protocol(now, not_on_ring)) as batches,
         ):
             while len(self._pending) < MAX_PENDING:
                 async with asyncio.timeout(SILENT_S):
-                    if (batch := await anext(batches, None)) is None:
-                        return
+                    batch = await anext(batches, None)
+                if batch is None:
+                    return
                 self._pending += batch
                 if self._absent.pop(name, None):
-                    next(each for each in batch if each["kind"] == "status")["routine"] = False
+                    # The node is back, so the status with which its stream starts is worth listing.
+                    statuses = [event for event in batch if event["kind"] == "status"]
+                    statuses[0]["routine"] = False
         text = f"Events of {name} were skipped, because the page does not keep up"
         self._pending.append({"t": self._clock(), "kind": "dropped", "node": name, "text": text})
 
-    def _report(self, name: str, state: str, text: str) -> None:
+    def _report_absence(self, name: str, state: str, text: str) -> None:
+        """Add the status of a node that gives no events, unless it is the last reported one."""
         if self._absent.get(name) != (state, text):
             self._absent[name] = state, text
             self._pending.append(
@@ -159,32 +206,58 @@ class ProtocolStream:
             )
 
 
-def _links(faults: list[Fault]) -> list[LinkFault]:
-    return [each for each in faults if isinstance(each, LinkFault) and not each.involves_pods]
+def _describe_protocol(status: ClusterStatus) -> Json:
+    """Return the pod network's description of its messages; raises UsageError if it has none."""
+    protocol_view = networks.find(status["network"]).protocol_view
+    if protocol_view is None:
+        raise UsageError(f"the network {status['network']} has no protocol view")
+    name, description_file = protocol_view
+    description = {"name": name, **yaml.safe_load(description_file.read_text("utf-8"))}
+    if routers := status.get("routers"):
+        description["routers"] = [router["name"] for router in routers]
+    return description
 
 
-def _links_event(old: list[Fault] | None, new: list[Fault], at: float) -> ProtocolEvent:
-    changes = [f"Injected: {each}" for each in new if each not in (old or ())]
-    changes += [
-        f"A fault of {each.link} is healed"
-        if isinstance(each, LinkFault)
-        else f"No longer true: {each}"
-        for each in old or ()
-        if each not in new
-    ]
-    if len(changes) > MAX_DESCRIBED_FAULTS + 1:
-        changes[MAX_DESCRIBED_FAULTS:] = [f"and {len(changes) - MAX_DESCRIBED_FAULTS} more changes"]
-    drawn = _links(new)
-    links: list[dict[str, object]] = [
-        {
-            "near": [target.name for target in each.near],
-            **({"far": [target.name for target in each.far]} if each.far else {}),
-            "cut": each.impairment.loss == 100 and not each.impairment.port,
-            "one_way": each.one_way,
-            "text": str(each),
-        }
-        for each in drawn
-    ]
-    others = [str(each) for each in new if each not in drawn]
-    event: ProtocolEvent = {"t": at, "kind": "links", "links": links, "others": others}
-    return event | {"text": "; ".join(changes), "routine": old is None}
+def _between_machines(faults: Sequence[Fault]) -> list[LinkFault]:
+    """Return the faults that the ring can draw: those of links that do not single out pods."""
+    return [fault for fault in faults if isinstance(fault, LinkFault) and not fault.involves_pods]
+
+
+def _faults_event(old: Sequence[Fault] | None, new: Sequence[Fault], at: float) -> ProtocolEvent:
+    """Return the event that lists all injected faults; ``old`` is None at the stream's start."""
+    drawn = _between_machines(new)
+    return {
+        "t": at,
+        "kind": "links",
+        "links": list(map(_describe_link, drawn)),
+        "others": [str(fault) for fault in new if fault not in drawn],
+        "text": _describe_changes(old or (), new),
+        "routine": old is None,
+    }
+
+
+def _describe_link(fault: LinkFault) -> dict[str, object]:
+    link: dict[str, object] = {"near": [target.name for target in fault.near]}
+    # Without a far side, the fault applies towards all other machines.
+    if fault.far:
+        link["far"] = [target.name for target in fault.far]
+    link["cut"] = fault.impairment.loss == 100 and not fault.impairment.port
+    link["one_way"] = fault.one_way
+    link["text"] = str(fault)
+    return link
+
+
+def _describe_changes(old: Sequence[Fault], new: Sequence[Fault]) -> str:
+    changes = [f"Injected: {fault}" for fault in new if fault not in old]
+    for fault in old:
+        if fault in new:
+            continue
+        if isinstance(fault, LinkFault):
+            changes.append(f"A fault of {fault.link} is healed")
+        else:
+            changes.append(f"No longer true: {fault}")
+    # A single further change is described rather than counted.
+    omitted = len(changes) - MAX_DESCRIBED_FAULTS
+    if omitted > 1:
+        changes = [*changes[:MAX_DESCRIBED_FAULTS], f"and {omitted} more changes"]
+    return "; ".join(changes)

@@ -51,9 +51,10 @@ class FrameSource:
         if "protocol" in query:
             if len(query) > 1:
                 raise UsageError("protocol cannot be combined with other parameters")
-            wanted = [name for each in query["protocol"] for name in each.split(",") if name]
-            return self._protocol().lines(wanted)
-        if any((*query.get("probe", ()), *query.get("step", ()))):
+            # The values list the nodes that must be on the ring.
+            names = ",".join(query["protocol"]).split(",")
+            return self._protocol().lines(wanted=[name for name in names if name])
+        if any(query.get("probe", ())) or any(query.get("step", ())):
             raise UsageError("probes are available only under 'podwire ui'")
         return self.live.frames(view_of(query))
 

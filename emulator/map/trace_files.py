@@ -24,7 +24,10 @@ _FORMATS: Final = {"--svg": as_svg, "--html": as_html}
 
 
 def check(files: Mapping[str, str]) -> None:
-    """Raise UsageError unless the file of each option can be written; changes no file."""
+    """Raise UsageError unless each file can be written, without changing any.
+
+    ``files`` has the name of a file for the options "--svg" and "--html", if they are given.
+    """
     if len({os.path.realpath(name) for name in files.values()}) < len(files):
         raise UsageError("--svg and --html need different files")
     for option, name in files.items():
@@ -48,17 +51,22 @@ def _try_writing(path: Path) -> None:
 
 async def snapshot_for(traced: Traced, api: RestClient, status: ClusterStatus) -> Snapshot:
     """Return the whole cluster, of which a delivered trace has seen only a part."""
-    evidence = await gather(api, status) if traced.delivered else traced.evidence
+    evidence = traced.evidence
+    if traced.delivered:
+        evidence = await gather(api, status)
     evidence = evidence.of_version(traced.evidence.version)
-    # One look cannot tell a fault from a cluster that is still converging.
-    return Snapshot(evidence, tuple(lasting(diagnose(evidence), filter(None, [traced.finding]))))
+    # One reading cannot tell a fault from a cluster that is still converging, so a finding that may
+    # be transient is shown only if the trace has met it.
+    confirmed = [traced.finding] if traced.finding else []
+    return Snapshot(evidence, findings=tuple(lasting(diagnose(evidence), confirmed)))
 
 
 def write(files: Mapping[str, str], traced: Traced, snapshot: Snapshot) -> None:
     """Write the file of each option; raises PodwireError."""
     css = stylesheet("probe.css", "trace-file.css")
     for option, name in files.items():
+        content = _FORMATS[option](traced, snapshot, css)
         try:
-            Path(name).write_text(_FORMATS[option](traced, snapshot, css), encoding="utf-8")
+            Path(name).write_text(content, encoding="utf-8")
         except OSError as error:
             raise PodwireError(f"{option}: cannot write {name!r}: {error.strerror}") from None

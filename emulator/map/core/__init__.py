@@ -1,6 +1,17 @@
-"""Turns the state of a cluster into a picture and its panels; no I/O.
+"""Turns the state of a cluster into a picture and its panels, without I/O.
 
-The input is a ``snapshot`` and one viewer's ``View``, and the output is a ``frame``.  It has the
-picture (``scene``, with the overlay of a ``probe``) and the panels: ``details``, ``actions``,
-``events`` and ``timers``.  Only ``events`` and ``traffic`` keep state between polls.
+The input is a ``Snapshot`` of the cluster and one viewer's ``View`` (both in ``snapshot``).  The
+output is a *frame* (``frame``): the JSON that the viewer's page shows.  Everything on the map has a
+*key*, such as ``pod/default/web``, by which the picture, the panels and the page refer to it.
+
+    scene/                  the picture
+    probe/                  the path of a trace, drawn over the picture
+    details, actions        the tables and buttons of the selected key
+    changes, events         what differs between two snapshots, and the log of it
+    timers                  the countdowns that decide what happens next
+    conversations, traffic  the nodes' packet counts, and the rates of flows
+    last_known              the findings that outlast an outage of the API server
+    pace                    how often the cluster is polled
+
+Only ``events``, ``traffic`` and ``pace.Rationing`` keep state between polls.
 """

@@ -1,4 +1,4 @@
-"""The actions that the map offers, each with its equivalent command."""
+"""The actions that the map offers as buttons, each with its equivalent command."""
 
 from __future__ import annotations
 
@@ -11,91 +11,121 @@ from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
     from podwire.emulator.net.faults import Fault
-    from podwire.emulator.net.topology import Topology
+    from podwire.emulator.net.topology import Machine, Topology
 
 Json = dict[str, Any]
 
 # A machine offers a partition from each of this many peers.
 MAX_PEERS: Final = 3
+# The panel lists this many injected faults.
 MAX_FAULTS: Final = 50
-_OFFERED: Final = [kind for kind in KINDS.values() if kind.label]
+# A kind of fault is on the map if it has a label for its button.
+_OFFERED_KINDS: Final = [kind for kind in KINDS.values() if kind.label]
 
 
-def action(label: str, verb: str, *targets: str) -> Json:
-    """Return an action; its targets are the arguments of the subcommand."""
-    return {"label": label, "request": {"verb": verb, "targets": [*targets]}}
+def action(label: str, subcommand: str, *targets: str) -> Json:
+    """Return a button that runs a subcommand of ``podwire`` with ``targets`` as its arguments."""
+    return {"label": label, "request": {"verb": subcommand, "targets": list(targets)}}
 
 
 def add_commands(frame: Json, cluster: str) -> None:
-    """Give each action of a frame the command that does the same to this cluster."""
-    offered = frame["details"]["actions"] if frame["details"] else ()
-    for each in (*offered, *(fault["action"] for fault in frame["faults"])):
-        request = each["request"]
-        each["command"] = str(
-            Command(f"podwire {request['verb']}", (*request["targets"],), cluster)
-        )
+    """Give each action of a frame the command line that does the same to this cluster."""
+    offered = [fault["action"] for fault in frame["faults"]]
+    if frame["details"]:
+        offered += frame["details"]["actions"]
+    for button in offered:
+        request = button["request"]
+        command = Command(f"podwire {request['verb']}", tuple(request["targets"]), cluster)
+        button["command"] = str(command)
 
 
 def machine_actions(name: str, topology: Topology) -> list[Json]:
-    """Return what can be done to a machine in its present state."""
+    """Return the actions that apply to a machine in its present state."""
     machine = topology.by_name[name]
     if machine.kind == "gateway":
         return []
-    has_fault = any(name in _machines_of(each.fault) for each in topology.faults)
-    found = [action("Heal", "heal", name)] if has_fault else []
+    offered = []
+    if any(name in _machines_of(active.fault) for active in topology.faults):
+        offered.append(action("Heal", "heal", name))
     if machine.state != "running":
-        return found
+        return offered
     if machine.interfaces:
-        found.append(action("Partition from all", "cut", name))
-        routers = [each.name for each in neighbors(machine, topology) if each.kind == "router"]
-        routers = [*dict.fromkeys(routers)][:MAX_PEERS]
-        found += [action(f"Cut the link to {each}", "cut", name, each) for each in routers]
-        nodes = topology.of_kind("node", "machine") if machine.kind != "router" else ()
-        peers = [each.name for each in nodes if each.name != name]
-        found += [action(f"Partition from {each}", "cut", name, each) for each in peers[:MAX_PEERS]]
-    others = [kind for kind in _OFFERED if kind.name != "cut"]
-    usable = [kind for kind in others if machine.interfaces or not kind.has_sides]
-    return found + [action(kind.label, kind.name, name) for kind in usable]
+        offered += _cuts(machine, topology)
+    for kind in _OFFERED_KINDS:
+        if kind.name == "cut":
+            continue
+        # A kind with two sides is a fault of links, which needs an interface.
+        if machine.interfaces or not kind.has_sides:
+            offered.append(action(kind.label, kind.name, name))
+    return offered
+
+
+def _cuts(machine: Machine, topology: Topology) -> list[Json]:
+    """Return the cuts between a machine and all others, its first routers and its first peers."""
+    name = machine.name
+    cuts = [action("Partition from all", "cut", name)]
+    routers = [other.name for other in neighbors(machine, topology) if other.kind == "router"]
+    for router in list(dict.fromkeys(routers))[:MAX_PEERS]:
+        cuts.append(action(f"Cut the link to {router}", "cut", name, router))
+    if machine.kind == "router":
+        return cuts
+    peers = [other.name for other in topology.of_kind("node", "machine") if other.name != name]
+    for peer in peers[:MAX_PEERS]:
+        cuts.append(action(f"Partition from {peer}", "cut", name, peer))
+    return cuts
 
 
 def link_actions(one: str, other: str, topology: Topology) -> list[Json]:
-    """Return what can be done to the link between two machines."""
+    """Return the actions that apply to the link between two machines."""
     if "gateway" in (topology.by_name[one].kind, topology.by_name[other].kind):
         return []
-    found = [action(kind.label, kind.name, one, other) for kind in _OFFERED if kind.has_sides]
-    for each in topology.faults:
-        if isinstance(each.fault, LinkFault) and {one, other} <= _machines_of(each.fault):
-            return [action("Heal", "heal", one, other), *found]
-    return found
+    offered = []
+    for active in topology.faults:
+        if isinstance(active.fault, LinkFault) and {one, other} <= _machines_of(active.fault):
+            offered.append(action("Heal", "heal", one, other))
+            break
+    for kind in _OFFERED_KINDS:
+        if kind.has_sides:
+            offered.append(action(kind.label, kind.name, one, other))
+    return offered
 
 
 def segment_actions(name: str, topology: Topology) -> list[Json]:
-    """Return the faults of a routed cluster's link: a cut between a router and the other ends."""
-    machines = [each.machine for each in topology.ports[name]]
-    return [
-        action(f"Disconnect {router}", "cut", router, others)
-        for router in [each.name for each in machines if each.kind == "router"][:MAX_PEERS]
-        if (others := ",".join(each.name for each in machines if each.name != router))
-    ]
+    """Return a cut between each router of a routed cluster's segment and its other machines."""
+    machines = [port.machine for port in topology.ports[name]]
+    routers = [machine.name for machine in machines if machine.kind == "router"]
+    offered = []
+    for router in routers[:MAX_PEERS]:
+        others = [machine.name for machine in machines if machine.name != router]
+        if others:
+            offered.append(action(f"Disconnect {router}", "cut", router, ",".join(others)))
+    return offered
 
 
 def faults(topology: Topology) -> list[Json]:
-    """Return the injected faults, each with the action that ends it."""
-    return [
-        {"text": str(each), "action": action("Heal", "heal", *_heal_arguments(each.fault))}
-        for each in topology.faults[:MAX_FAULTS]
-    ]
+    """Return the injected faults, each with the action that heals it."""
+    entries = []
+    for active in topology.faults[:MAX_FAULTS]:
+        heal = action("Heal", "heal", *_heal_arguments(active.fault))
+        entries.append({"text": str(active), "action": heal})
+    return entries
 
 
 def _machines_of(fault: Fault) -> set[str]:
+    """Return the names of the machines that a fault targets."""
     if isinstance(fault, LinkFault):
-        return {each.name for each in fault.targets if each.kind == MACHINE}
+        return {target.name for target in fault.targets if target.kind == MACHINE}
     return {fault.machine}
 
 
 def _heal_arguments(fault: Fault) -> list[str]:
-    if isinstance(fault, LinkFault):
-        return [
-            ",".join(each.argument for each in side) for side in (fault.near, fault.far) if side
-        ]
-    return [fault.place if isinstance(fault, ProcessFault) else fault.name]
+    """Return the arguments with which ``podwire heal`` ends a fault."""
+    if isinstance(fault, ProcessFault):
+        return [fault.place]
+    if not isinstance(fault, LinkFault):
+        return [fault.name]
+    arguments = []
+    for side in (fault.near, fault.far):
+        if side:
+            arguments.append(",".join(target.argument for target in side))
+    return arguments

@@ -1,8 +1,12 @@
-"""Describes the selected machine, pod, Service, Gateway, link, segment or group in tables."""
+"""Describes the selected machine, pod, Service, Gateway, link, segment or group in tables.
+
+``details`` chooses one of the ``_describe_*`` functions by the kind in the selected key.  It adds
+the findings and the traffic of that key to their tables, and leaves out the tables without rows.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.diagnosis.core.obstacle import in_natural_order
@@ -18,8 +22,9 @@ from podwire.emulator.kube.gateway.tracing import describe_match
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.link_facts import device_state, nic_state, properties
-from podwire.emulator.map.core.scene.inventory import is_marked_ready
-from podwire.emulator.map.core.scene.traffic import byte_rate
+from podwire.emulator.map.core.scene.states import is_marked_ready
+from podwire.emulator.map.core.snapshot import root_namespace
+from podwire.emulator.map.core.wording import byte_rate, join_present
 from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -28,126 +33,183 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import NamespaceState, Session
+    from podwire.emulator.kube.gateway.attachment import Parent
+    from podwire.emulator.kube.gateway.references import Backend
     from podwire.emulator.map.core.actions import Json
-    from podwire.emulator.map.core.snapshot import Flow, Snapshot
+    from podwire.emulator.map.core.snapshot import Snapshot
     from podwire.emulator.net.topology import Machine
 
+# The title of a longer table says how many rows it would have.
 MAX_ROWS: Final = 40
 
 
+class _Description(NamedTuple):
+    """The title, tables and buttons of a selection; the first table is its overview."""
+
+    title: str
+    tables: list[Json]
+    actions: Sequence[Json] = ()
+
+
 def details(snapshot: Snapshot, selected: str, members: Collection[str] = ()) -> Json | None:
-    """Return the details of a key, or None if it does not exist; a group has ``members``."""
-    evidence, offered = snapshot.evidence, []
+    """Return the details of a key, or None if it does not exist.
+
+    ``members`` are the names of the machines in a selected group.
+    """
+    description = _describe(snapshot, selected, members)
+    if description is None:
+        return None
+    overview, *others = description.tables
+    tables = [_findings(snapshot, selected), overview, _traffic(snapshot, selected), *others]
+    return {
+        "key": selected,
+        "title": description.title,
+        "tables": [table for table in tables if table["rows"]],
+        "actions": list(description.actions),
+    }
+
+
+def _describe(snapshot: Snapshot, selected: str, members: Collection[str]) -> _Description | None:
+    evidence = snapshot.evidence
     topology = evidence.topology
     kind, _, name = selected.partition("/")
+    # An object's key continues with its namespace and name, and a link's with two machines.
     first, _, second = name.partition("/")
     if kind == "machine" and name in topology.by_name:
-        title, tables = name, _machine(topology.by_name[name], evidence)
-        offered = actions.machine_actions(name, topology)
-    elif kind == "pod" and (pod := evidence.get("Pod", second, first)):
-        title, tables = f"Pod {objects.label(pod)}", _pod(pod, evidence)
-    elif kind == "service" and (service := evidence.get("Service", second, first)):
-        title, tables = f"Service {objects.label(service)}", _service(service, evidence)
-    elif kind == "gateway" and (gateway := evidence.get(f"Gateway.{GATEWAY_GROUP}", second, first)):
-        title, tables = f"Gateway {objects.label(gateway)}", _gateway(gateway, evidence)
-    elif kind == "link" and first != second and {first, second} <= topology.by_name.keys():
-        title, tables = f"Link between {first} and {second}", _link(first, second, evidence)
-        if topology.is_routed:
-            own = {each.segment for each in topology.by_name[first].interfaces}
-            for nic in topology.by_name[second].interfaces:
-                if nic.segment in own:
-                    tables += _routed_segment(nic.segment, snapshot, (first, second))
-        offered = actions.link_actions(first, second, topology)
-    elif kind == "segment" and topology.is_routed and name in topology.ports:
-        title = "Management network" if name == MANAGEMENT else f"Segment {name}"
-        tables, offered = _routed_segment(name, snapshot), actions.segment_actions(name, topology)
-    elif kind == "segment" and (found := [s for s in topology.segments if s.name == name]):
-        attached = [port.machine for port in topology.ports[name]]
-        title = f"Segment {name}"
-        tables = [_facts({"Ranges": ", ".join(map(str, found[0].prefixes))}), _machines(attached)]
-    elif kind == "group" and members:
-        title = f"Group {name}"
-        tables = [_machines(each for each in topology.machines if each.name in members)]
-    else:
-        return None
-    problems = ((f.cause, f.remedy) for f in snapshot.findings if finding_key(f) == selected)
-    tables.insert(1, _traffic(snapshot, selected))
-    tables.insert(0, _table("Findings", ("Cause", "Remedy"), problems))
-    shown = [each for each in tables if each["rows"]]
-    return {"key": selected, "title": title, "tables": shown, "actions": offered}
+        return _describe_machine(topology.by_name[name], evidence)
+    if kind == "pod" and (pod := evidence.get("Pod", second, first)):
+        return _describe_pod(pod, evidence)
+    if kind == "service" and (service := evidence.get("Service", second, first)):
+        return _describe_service(service, evidence)
+    if kind == "gateway" and (gateway := evidence.get(f"Gateway.{GATEWAY_GROUP}", second, first)):
+        return _describe_gateway(gateway, evidence)
+    if kind == "link" and first != second and {first, second} <= topology.by_name.keys():
+        return _describe_link(first, second, snapshot)
+    if kind == "segment":
+        return _describe_segment(name, snapshot)
+    if kind == "group" and members:
+        machines = [machine for machine in topology.machines if machine.name in members]
+        return _Description(f"Group {name}", [_machines_table(machines)])
+    return None
 
 
-def _table(title: str, columns: Sequence[str], rows: Iterable[Sequence[object]]) -> Json:
-    found = list(rows)
-    if len(found) > MAX_ROWS:
-        title = f"{title} (first {MAX_ROWS} of {len(found)})"
-    cells = [[str(cell) for cell in row] for row in found[:MAX_ROWS]]
-    return {"title": title, "columns": [*columns], "rows": cells}
+def _table(title: str, columns: Sequence[str], rows: Sequence[Sequence[object]]) -> Json:
+    """Return a table of at most ``MAX_ROWS`` rows, with each cell as a string."""
+    if len(rows) > MAX_ROWS:
+        title = f"{title} (first {MAX_ROWS} of {len(rows)})"
+    cells = [list(map(str, row)) for row in rows[:MAX_ROWS]]
+    return {"title": title, "columns": list(columns), "rows": cells}
 
 
-def _facts(facts: Mapping[str, object], title: str = "Overview") -> Json:
-    rows = ((name, value) for name, value in facts.items() if value)
+def _facts_table(facts: Mapping[str, object], title: str = "Overview") -> Json:
+    """Return a table of the facts that have a value."""
+    rows = [(name, value) for name, value in facts.items() if value]
     return _table(title, ("Property", "Value"), rows)
 
 
-def _address(machine: Machine) -> str:
-    return ", ".join(str(each) for nic in machine.interfaces for each in nic.addresses)
+def _findings(snapshot: Snapshot, selected: str) -> Json:
+    rows = []
+    for finding in snapshot.findings:
+        if finding_key(finding) == selected:
+            rows.append((finding.cause, finding.remedy))
+    return _table("Findings", ("Cause", "Remedy"), rows)
 
 
-def _machines(machines: Iterable[Machine]) -> Json:
-    ordered = sorted(machines, key=lambda each: each.state == "running")
-    rows = ((each.name, _address(each), each.state) for each in ordered)
-    return _table("Machines", ("Name", "Address", "State"), rows)
+def _traffic(snapshot: Snapshot, selected: str) -> Json:
+    rows = []
+    for flow in snapshot.flows:
+        if selected not in flow.involved_keys:
+            continue
+        client = flow.client.rpartition("/")[2]
+        server = flow.server.rpartition("/")[2]
+        if flow.port:
+            server = join_host_port(server, flow.port)
+        rows.append((client, server, f"{flow.packets_per_s:g}", f"{flow.drops_per_s:g}"))
+    return _table("Traffic", ("From", "To", "Packets/s", "Drops/s"), rows)
 
 
-def _machine(machine: Machine, evidence: Evidence) -> list[Json]:
+def _describe_machine(machine: Machine, evidence: Evidence) -> _Description:
     name = machine.name
-    state = evidence.nodes.get(name)
+    node = evidence.nodes.get(name)
     facts: dict[str, object] = {
         "Kind": machine.kind,
         "State": evidence.silent.get(name, machine.state),
-        "Address": _address(machine),
+        "Address": _addresses(machine),
         "Runs on": machine.runs_on,
         "Machine": evidence.hosts.get(name, ""),
         "Zone": machine.zone,
         "Rack": machine.rack,
-        "AS": machine.asn if machine.kind == "router" else 0,
-        "Loopback": machine.loopback and format_ip(machine.loopback),
+        "AS": machine.asn if machine.kind == "router" else None,
+        "Loopback": format_ip(machine.loopback) if machine.loopback else None,
         "Gateway": ", ".join(map(format_ip, machine.gateways)),
-        "Pod range": ", ".join(state["subnets"]) if state else "",
+        "Pod range": ", ".join(node["subnets"]) if node else None,
     }
-    names = {each["metadata"]["name"] for each in evidence.all("Node")}
-    own = {each for each in names if objects.machine_of(each, evidence) == name}
-    pods = (each for each in evidence.all("Pod") if each["spec"].get("nodeName") in own)
-    rows = ((objects.label(p), p.get("status", {}).get("podIP", ""), _phase(p)) for p in pods)
-    tables = [_facts(facts), _table("Pods", ("Name", "Address", "State"), rows)]
-    if state is not None:
-        tables += _namespace(state["namespaces"][0])
-        tables.append(
-            _sessions((each["peer"] or each["address"], each) for each in state["sessions"])
-        )
-        detours = (
-            (peer, _relays(name, peer, evidence)) for peer in in_natural_order(state["detours"])
-        )
-        tables.append(_table("Detours", ("To", "Relays"), detours))
-        tables.append(_table("Daemons", ("Name", "State"), state["daemons"].items()))
-    return tables
+    tables = [_facts_table(facts), _pods_table(name, evidence)]
+    if node is not None:
+        sessions = [
+            (session["peer"] or session["address"], session) for session in node["sessions"]
+        ]
+        tables += _namespace_tables(root_namespace(node))
+        tables.append(_sessions_table(sessions))
+        tables.append(_detours_table(name, evidence))
+        tables.append(_table("Daemons", ("Name", "State"), list(node["daemons"].items())))
+    return _Description(name, tables, actions.machine_actions(name, evidence.topology))
+
+
+def _addresses(machine: Machine) -> str:
+    addresses: list[str] = []
+    for nic in machine.interfaces:
+        addresses += map(str, nic.addresses)
+    return ", ".join(addresses)
+
+
+def _machines_table(machines: Iterable[Machine]) -> Json:
+    """List machines; those that are not running come first."""
+    ordered = sorted(machines, key=lambda machine: machine.state == "running")
+    rows = [(machine.name, _addresses(machine), machine.state) for machine in ordered]
+    return _table("Machines", ("Name", "Address", "State"), rows)
+
+
+def _pods_table(machine: str, evidence: Evidence) -> Json:
+    """List the pods of the Node that a machine has registered, whose name may differ from its."""
+    node_names = set()
+    for node in evidence.all("Node"):
+        name = node["metadata"]["name"]
+        if objects.machine_of(name, evidence) == machine:
+            node_names.add(name)
+    rows = []
+    for pod in evidence.all("Pod"):
+        if pod["spec"].get("nodeName") in node_names:
+            address = pod.get("status", {}).get("podIP", "")
+            rows.append((objects.label(pod), address, _pod_state(pod)))
+    return _table("Pods", ("Name", "Address", "State"), rows)
+
+
+def _detours_table(machine: str, evidence: Evidence) -> Json:
+    peers = in_natural_order(evidence.nodes[machine]["detours"])
+    rows = [(peer, _relays(machine, peer, evidence)) for peer in peers]
+    return _table("Detours", ("To", "Relays"), rows)
 
 
 def _relays(source: str, target: str, evidence: Evidence) -> str:
-    """Return every relay of a detour; only the first one while the path has a loop."""
+    """Name every relay of a detour, or only the first one while the path has a loop."""
     relays = relays_between(evidence, source, target)
     return " → ".join(relays) or evidence.nodes[source]["detours"][target]
 
 
-def _namespace(ns: NamespaceState) -> list[Json]:
-    devices = (
-        (each["name"], ", ".join(each["addresses"]), each["mtu"], device_state(each))
-        for each in ns["devices"]
-        if each["name"] != "lo"
-    )
-    routes = ((r["dst"], r["via"], r["device"] or r["type"]) for r in ns["routes"])
-    drops = sorted((each for each in ns["drops"].items() if each[1]), key=lambda each: -each[1])
+def _namespace_tables(namespace: NamespaceState) -> list[Json]:
+    """Return the devices, the routes and the most frequent drops of a network namespace."""
+    devices = []
+    for device in namespace["devices"]:
+        if device["name"] != "lo":
+            addresses = ", ".join(device["addresses"])
+            devices.append((device["name"], addresses, device["mtu"], device_state(device)))
+    routes = []
+    for route in namespace["routes"]:
+        routes.append((route["dst"], route["via"], route["device"] or route["type"]))
+    counts = namespace["drops"]
+    reasons = sorted(counts, key=lambda reason: -counts[reason])
+    drops = [(reason, counts[reason]) for reason in reasons if counts[reason]]
     return [
         _table("Devices", ("Name", "Address", "MTU", "State"), devices),
         _table("Routes", ("Destination", "Via", "Device"), routes),
@@ -155,164 +217,223 @@ def _namespace(ns: NamespaceState) -> list[Json]:
     ]
 
 
-def _sessions(sessions: Iterable[tuple[str, Session]]) -> Json:
-    rows = (
-        (each["protocol"], peer, ": ".join(filter(None, (each["state"], each["error"]))))
-        for peer, each in sorted(sessions, key=lambda pair: pair[1]["up"])
-    )
-    return _table("Sessions", ("Protocol", "Peer", "State"), rows)
+def _sessions_table(sessions: Iterable[tuple[str, Session]]) -> Json:
+    """List sessions, each with the name for its peer; those that are down come first."""
+    up: list[tuple[str, str, str]] = []
+    down: list[tuple[str, str, str]] = []
+    for peer, session in sessions:
+        row = (session["protocol"], peer, join_present(": ", session["state"], session["error"]))
+        if session["up"]:
+            up.append(row)
+        else:
+            down.append(row)
+    return _table("Sessions", ("Protocol", "Peer", "State"), down + up)
 
 
-def _phase(pod: Object) -> str:
-    status = pod.get("status", {})
+def _describe_pod(pod: Object, evidence: Evidence) -> _Description:
+    facts = {
+        "State": _pod_state(pod),
+        "Address": ", ".join(pod_ips(pod)),
+        "Node": pod["spec"].get("nodeName"),
+        "Images": ", ".join(container["image"] for container in pod["spec"]["containers"]),
+        "Labels": _format_labels(pod["metadata"].get("labels")),
+        "Services": ", ".join(_services_selecting(pod, evidence)),
+    }
+    tables = [_facts_table(facts)]
+    address = pod.get("status", {}).get("podIP", "")
+    # A pod in the host's network has no namespace of its own to show.
+    if address in evidence.pods_by_address and (owner := evidence.owners.get(address)):
+        listeners = []
+        for listener in owner.namespace["listeners"]:
+            listeners.append((listener["protocol"], listener["address"], listener["port"]))
+        tables.append(_table("Listening", ("Protocol", "Address", "Port"), listeners))
+        tables += _namespace_tables(owner.namespace)
+    return _Description(f"Pod {objects.label(pod)}", tables)
+
+
+def _pod_state(pod: Object) -> str:
+    """Return a pod's state in a word or two; a waiting container gives its reason."""
     if pod["metadata"].get("deletionTimestamp"):
         return "Terminating"
     if is_marked_ready(pod):
         return "Ready"
-    phase = "Not ready" if status.get("phase") == "Running" else status.get("phase", "Pending")
+    status = pod.get("status", {})
+    phase = status.get("phase", "Pending")
+    if phase == "Running":
+        phase = "Not ready"
     for container in status.get("containerStatuses", ()):
         if waiting := container.get("state", {}).get("waiting"):
             return str(waiting.get("reason", phase))
     return str(phase)
 
 
-def _pairs(labels: Object | None) -> str:
+def _services_selecting(pod: Object, evidence: Evidence) -> list[str]:
+    """Return the names of the Services whose selectors match a pod."""
+    metadata = pod["metadata"]
+    names = []
+    for service in evidence.all("Service"):
+        if service["metadata"]["namespace"] != metadata["namespace"]:
+            continue
+        if service_selects(service["spec"].get("selector"), metadata.get("labels")):
+            names.append(service["metadata"]["name"])
+    return names
+
+
+def _format_labels(labels: Object | None) -> str:
     return ", ".join(f"{name}={value}" for name, value in (labels or {}).items())
 
 
-def _pod(pod: Object, evidence: Evidence) -> list[Json]:
-    meta, address = pod["metadata"], pod.get("status", {}).get("podIP", "")
-    services = (
-        each["metadata"]["name"]
-        for each in evidence.all("Service")
-        if each["metadata"]["namespace"] == meta["namespace"]
-        and service_selects(each["spec"].get("selector"), meta.get("labels"))
-    )
-    facts = {
-        "State": _phase(pod),
-        "Address": ", ".join(pod_ips(pod)),
-        "Node": pod["spec"].get("nodeName"),
-        "Images": ", ".join(each["image"] for each in pod["spec"]["containers"]),
-        "Labels": _pairs(meta.get("labels")),
-        "Services": ", ".join(services),
-    }
-    tables = [_facts(facts)]
-    if address in evidence.pods_by_address and (owner := evidence.owners.get(address)):
-        ports = ((e["protocol"], e["address"], e["port"]) for e in owner.namespace["listeners"])
-        tables.append(_table("Listening", ("Protocol", "Address", "Port"), ports))
-        tables += _namespace(owner.namespace)
-    return tables
-
-
-def _service(service: Object, evidence: Evidence) -> list[Json]:
+def _describe_service(service: Object, evidence: Evidence) -> _Description:
     spec = service["spec"]
     facts = {
         "Type": spec.get("type"),
         "Cluster IP": ", ".join(spec.get("clusterIPs") or ()) or spec.get("clusterIP"),
         "External": ", ".join(objects.external_addresses(service)) or spec.get("externalName"),
-        "Selector": _pairs(spec.get("selector")),
+        "Selector": _format_labels(spec.get("selector")),
     }
-    ports = (
-        (f"{p['port']}/{objects.protocol_of(p)}", p.get("targetPort", ""), p.get("nodePort", ""))
-        for p in objects.ports_of(service)
-    )
+    ports = []
+    for port in objects.ports_of(service):
+        number = f"{port['port']}/{objects.protocol_of(port)}"
+        ports.append((number, port.get("targetPort", ""), port.get("nodePort", "")))
     endpoints = []
-    for each in objects.endpoints_of(service, None, evidence):
-        pod = evidence.pods_by_address.get(each.ip)
+    for endpoint in objects.endpoints_of(service, None, evidence):
+        pod = evidence.pods_by_address.get(endpoint.ip)
         name = objects.label(pod) if pod else ""
-        state = "Ready" if each.ready else "Not ready"
-        endpoints.append((name, join_host_port(each.ip, each.port), state))
-    return [
-        _facts(facts),
+        state = "Ready" if endpoint.ready else "Not ready"
+        endpoints.append((name, join_host_port(endpoint.ip, endpoint.port), state))
+    tables = [
+        _facts_table(facts),
         _table("Ports", ("Port", "Target", "Node port"), ports),
         _table("Endpoints", ("Pod", "Address", "State"), endpoints),
     ]
+    return _Description(f"Service {objects.label(service)}", tables)
 
 
-def _gateway(gateway: Object, evidence: Evidence) -> list[Json]:
-    table = table_of(evidence.derived(world_of), gateway)
-    facts = {"Class": dig(gateway, "spec", "gatewayClassName")}
-    facts["Address"] = ", ".join(published(gateway))
-    listeners = (
-        (e.name, f"{e.port}/{e.protocol}", e.hostname, e.problem.reason if e.problem else "")
-        for e in table.listeners
-    )
+def _describe_gateway(gateway: Object, evidence: Evidence) -> _Description:
+    routing = table_of(evidence.derived(world_of), gateway)
+    facts = {
+        "Class": dig(gateway, "spec", "gatewayClassName"),
+        "Address": ", ".join(published(gateway)),
+    }
+    listeners = []
+    for listener in routing.listeners:
+        port = f"{listener.port}/{listener.protocol}"
+        problem = listener.problem.reason if listener.problem else ""
+        listeners.append((listener.name, port, listener.hostname, problem))
     rules = []
-    for parent in table.parents:
-        hosts = ", ".join(dict.fromkeys(name for own in parent.hostnames.values() for name in own))
-        for rule, own in zip(items(parent.route, "spec", "rules"), parent.backends, strict=True):
-            matches = "; ".join(map(describe_match, items(rule, "matches") or [{}]))
-            backends = (
-                f"{e.name}:{e.port}"
-                + (f" weight {e.weight}" if own[1:] else "")
-                + (f" ({e.problem.reason})" if e.problem else "")
-                for e in own
-            )
-            served = parent.problem.reason if parent.problem else hosts
-            rules.append((objects.label(parent.route), served, matches, ", ".join(backends)))
-    return [
-        _facts(facts),
+    for parent in routing.parents:
+        rules += _rule_rows(parent)
+    tables = [
+        _facts_table(facts),
         _table("Listeners", ("Name", "Port", "Host", "Problem"), listeners),
         _table("Routes", ("Route", "Hosts", "Match", "Backends"), rules),
     ]
+    return _Description(f"Gateway {objects.label(gateway)}", tables)
 
 
-def _link(one: str, other: str, evidence: Evidence) -> list[Json]:
+def _rule_rows(parent: Parent) -> list[tuple[str, str, str, str]]:
+    """Return a row for each rule of a route; a rejected route has the reason in place of hosts."""
+    if parent.problem:
+        hosts = parent.problem.reason
+    else:
+        hostnames: list[str] = []
+        for of_listener in parent.hostnames.values():
+            hostnames += of_listener
+        hosts = ", ".join(dict.fromkeys(hostnames))
+    rows = []
+    for rule, backends in zip(items(parent.route, "spec", "rules"), parent.backends, strict=True):
+        matches = "; ".join(map(describe_match, items(rule, "matches") or [{}]))
+        rows.append((objects.label(parent.route), hosts, matches, _format_backends(backends)))
+    return rows
+
+
+def _format_backends(backends: Sequence[Backend]) -> str:
+    texts = []
+    for backend in backends:
+        text = f"{backend.name}:{backend.port}"
+        if len(backends) > 1:
+            text += f" weight {backend.weight}"
+        if backend.problem:
+            text += f" ({backend.problem.reason})"
+        texts.append(text)
+    return ", ".join(texts)
+
+
+def _describe_link(one: str, other: str, snapshot: Snapshot) -> _Description:
+    evidence = snapshot.evidence
+    topology = evidence.topology
     facts: dict[str, object] = {}
-    sessions = []
-    if delay_s := evidence.topology.delay_s(one, other):
+    if delay_s := topology.delay_s(one, other):
         facts["Latency"] = f"{delay_s * 1000:g} ms"
+    sessions = []
     for near, far in ((one, other), (other, one)):
-        if (state := evidence.nodes.get(near)) is None:
+        node = evidence.nodes.get(near)
+        if node is None:
             facts[near] = evidence.silent.get(near)
             continue
-        tunnels = (each for each in state["tunnels"] if far in each["peers"])
-        notes = [f"{each['kind']} {each['device']}".strip() for each in tunnels]
-        if far in state["detours"]:
-            notes.append(f"through {_relays(near, far, evidence)}")
-        if problem := state.get("link_problems", {}).get(far):
-            notes.append(f"{near} reports the link as {problem}")
-        notes += [f"the link {each['effect']}" for each in state["links"] if far in each["peers"]]
-        facts[f"{near} to {far}"] = "; ".join(notes)
-        sessions += [(f"{near} to {far}", s) for s in state["sessions"] if s["peer"] == far]
-    return [_facts(facts), _sessions(sessions)]
+        direction = f"{near} to {far}"
+        facts[direction] = "; ".join(_link_notes(near, far, evidence))
+        sessions += [(direction, session) for session in node["sessions"] if session["peer"] == far]
+    tables = [_facts_table(facts), _sessions_table(sessions)]
+    if topology.is_routed:
+        segments_of_one = {nic.segment for nic in topology.by_name[one].interfaces}
+        for nic in topology.by_name[other].interfaces:
+            if nic.segment in segments_of_one:
+                tables += _routed_segment_tables(nic.segment, snapshot, only=(one, other))
+    offered = actions.link_actions(one, other, topology)
+    return _Description(f"Link between {one} and {other}", tables, offered)
 
 
-def _routed_segment(name: str, snapshot: Snapshot, only: Collection[str] = ()) -> list[Json]:
+def _link_notes(near: str, far: str, evidence: Evidence) -> list[str]:
+    """Return what one machine reports about its path to another: tunnels, a detour and faults."""
+    node = evidence.nodes[near]
+    notes = []
+    for tunnel in node["tunnels"]:
+        if far in tunnel["peers"]:
+            notes.append(f"{tunnel['kind']} {tunnel['device']}".strip())
+    if far in node["detours"]:
+        notes.append(f"through {_relays(near, far, evidence)}")
+    if problem := node.get("link_problems", {}).get(far):
+        notes.append(f"{near} reports the link as {problem}")
+    for link in node["links"]:
+        if far in link["peers"]:
+            notes.append(f"the link {link['effect']}")
+    return notes
+
+
+def _describe_segment(name: str, snapshot: Snapshot) -> _Description | None:
     topology = snapshot.evidence.topology
-    segment = next(each for each in topology.segments if each.name == name)
-    rates = {each[:2]: byte_rate(each.bytes_per_s) for each in snapshot.nic_loads}
+    if topology.is_routed and name in topology.ports:
+        title = "Management network" if name == MANAGEMENT else f"Segment {name}"
+        tables = _routed_segment_tables(name, snapshot)
+        return _Description(title, tables, actions.segment_actions(name, topology))
+    for segment in topology.segments:
+        if segment.name == name:
+            overview = _facts_table({"Ranges": ", ".join(map(str, segment.prefixes))})
+            attached = [port.machine for port in topology.ports[name]]
+            return _Description(f"Segment {name}", [overview, _machines_table(attached)])
+    return None
+
+
+def _routed_segment_tables(name: str, snapshot: Snapshot, only: Collection[str] = ()) -> list[Json]:
+    """Describe a routed cluster's segment and its interfaces; ``only`` selects their machines."""
+    topology = snapshot.evidence.topology
+    segments = {segment.name: segment for segment in topology.segments}
     facts = {
-        "Subnet": ", ".join(map(str, segment.prefixes)),
-        "Properties": ", ".join(properties(segment, topology)),
+        "Subnet": ", ".join(map(str, segments[name].prefixes)),
+        "Properties": ", ".join(properties(segments[name], topology)),
     }
-    rows = (
-        (
-            f"{each.machine.name} {each.interface.name}",
-            format_ip(each.ip),
-            nic_state(each, snapshot.evidence) or each.machine.state,
-            rates.get((each.machine.name, each.interface.name), ""),
-        )
-        for each in topology.ports[name]
-        if not only or each.machine.name in only
-    )
-    return [_facts(facts, "Link"), _table("Interfaces", ("Name", "Address", "State", "Load"), rows)]
-
-
-def _server(flow: Flow) -> str:
-    name = flow.server.rpartition("/")[2]
-    return join_host_port(name, flow.port) if flow.port else name
-
-
-def _traffic(snapshot: Snapshot, selected: str) -> Json:
-    rows = (
-        (
-            flow.client.rpartition("/")[2],
-            _server(flow),
-            f"{flow.packets_per_s:g}",
-            f"{flow.drops_per_s:g}",
-        )
-        for flow in snapshot.flows
-        if selected in (flow.client, flow.server, flow.service)
-    )
-    return _table("Traffic", ("From", "To", "Packets/s", "Drops/s"), rows)
+    rates = {}
+    for load in snapshot.nic_loads:
+        rates[load.machine, load.interface] = byte_rate(load.bytes_per_s)
+    rows = []
+    for port in topology.ports[name]:
+        machine, nic = port.machine.name, port.interface.name
+        if only and machine not in only:
+            continue
+        state = nic_state(port, snapshot.evidence) or port.machine.state
+        rows.append((f"{machine} {nic}", format_ip(port.ip), state, rates.get((machine, nic), "")))
+    return [
+        _facts_table(facts, title="Link"),
+        _table("Interfaces", ("Name", "Address", "State", "Load"), rows),
+    ]

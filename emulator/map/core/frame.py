@@ -1,4 +1,4 @@
-"""Builds a frame: everything that one viewer's page shows."""
+"""Builds a frame: everything that one viewer's page shows, as JSON."""
 
 from __future__ import annotations
 
@@ -13,123 +13,156 @@ from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.scene import draw, layout, legend
 from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.map.core.wording import join_present
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.map.core.actions import Json
     from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.events import Event
     from podwire.emulator.map.core.snapshot import Flow, Snapshot, View
     from podwire.emulator.map.core.timers import Timer
 
+    # Receives the picture's layout, and returns what is drawn over the picture.
     Overlay = Callable[..., Element]
 
 MAX_FINDINGS: Final = 50
 MAX_EFFECTS: Final = 5
-# Of each kind: pods, Services and machines.
+# The choices for the ends of a probe, of each kind: pods, Services and machines.
 MAX_ENDPOINTS: Final = 500
-_TUNNELS: Final = {"vxlan": "VXLAN", "ipip": "IP in IP", "direct": "direct routes"}
+_TUNNEL_NAMES: Final = {"vxlan": "VXLAN", "ipip": "IP in IP", "direct": "direct routes"}
 
 
 @dataclass(frozen=True)
 class Observation:
-    """The result of one poll; ``stale`` says which part of it is out of date, if any."""
+    """The result of one poll, which all viewers share."""
 
     cluster: str
     snapshot: Snapshot
     events: tuple[Event, ...] = ()
     timers: tuple[Timer, ...] = ()
+    # The time until the next poll.
     interval_s: float = 0.0
+    # A sentence that says which part is out of date, or "".
     stale: str = ""
 
 
-def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> Json:
-    """Return the frame of a view, without what depends on the time or the server."""
-    snapshot = replace(seen.snapshot, evidence=seen.snapshot.evidence.of_version(view.version))
+def frame_of(observation: Observation, view: View, overlay: Overlay | None = None) -> Json:
+    """Return the frame of a view, without the fields that depend on the time or the server."""
+    evidence = observation.snapshot.evidence.of_version(view.version)
+    snapshot = replace(observation.snapshot, evidence=evidence)
     members: Sequence[str] = ()
     if view.selected.startswith("group/"):
+        # Groups are not part of the cluster; the layout forms them.
         members = layout(snapshot, view).groups.get(view.selected, ())
-    evidence = snapshot.evidence
-    nodes = len(evidence.topology.of_kind("node"))
-    protocol = networks.find(evidence.network).protocol_view if evidence.network else None
     frame = {
-        "cluster": seen.cluster,
+        "cluster": observation.cluster,
         "network": evidence.network,
-        "protocol": protocol[0] if protocol else "",
+        "protocol": _protocol_name(evidence),
         "versions": list(evidence.versions),
         "heading": _heading(evidence),
-        "summary": f"{_how_many(nodes, 'node')}, {_how_many(len(snapshot.findings), 'finding')}",
+        "summary": _summary(snapshot),
         "scene": draw(snapshot, view, overlay).to_json(),
-        "legend": [
-            {"sample": sample.to_json(), "text": text} for sample, text in legend(snapshot, view)
-        ],
-        "findings": [
-            {
-                "kind": each.kind,
-                "cause": each.cause,
-                "remedy": each.remedy,
-                "effects": list(each.effects[:MAX_EFFECTS]),
-                "key": finding_key(each),
-            }
-            for each in snapshot.findings[:MAX_FINDINGS]
-        ],
-        "events": [each._asdict() for each in seen.events],
-        "timers": [each._asdict() for each in seen.timers],
-        "flows": [each._asdict() for each in snapshot.flows if _concerns(each, view.namespace)],
-        "endpoints": _endpoints(evidence, view.namespace),
-        "namespaces": [each["metadata"]["name"] for each in evidence.all("Namespace")],
+        "legend": _legend(snapshot, view),
+        "findings": [_finding(finding) for finding in snapshot.findings[:MAX_FINDINGS]],
+        "events": [event._asdict() for event in observation.events],
+        "timers": [timer._asdict() for timer in observation.timers],
+        "flows": [flow._asdict() for flow in snapshot.flows if _concerns(flow, view.namespace)],
+        "endpoints": _probe_endpoints(evidence, view.namespace),
+        "namespaces": [namespace["metadata"]["name"] for namespace in evidence.all("Namespace")],
         "details": details(snapshot, view.selected, members),
         "faults": actions.faults(evidence.topology),
-        "interval_s": seen.interval_s,
-        "stale": seen.stale,
+        "interval_s": observation.interval_s,
+        "stale": observation.stale,
     }
-    actions.add_commands(frame, seen.cluster)
+    actions.add_commands(frame, observation.cluster)
     return frame
 
 
-def _concerns(flow: Flow, namespace: str) -> bool:
-    keys = (flow.client, flow.server, flow.service)
-    return not namespace or any(f"/{namespace}/" in each for each in keys)
+def _protocol_name(evidence: Evidence) -> str:
+    """Return the name of the pod network's protocol view, or "" if it has none."""
+    if not evidence.network:
+        return ""
+    protocol_view = networks.find(evidence.network).protocol_view
+    if protocol_view is None:
+        return ""
+    name, _ = protocol_view
+    return name
+
+
+def _heading(evidence: Evidence) -> str:
+    """Name the pod network and its kinds of tunnels, as in "flannel · VXLAN"."""
+    routers = {router.name for router in evidence.topology.of_kind("router")}
+    kinds = set()
+    for name, node in evidence.nodes.items():
+        if name not in routers:
+            kinds |= {tunnel["kind"] for tunnel in node["tunnels"]}
+    names = sorted(_TUNNEL_NAMES.get(kind, kind) for kind in kinds)
+    return join_present(" · ", evidence.network, " and ".join(names))
+
+
+def _summary(snapshot: Snapshot) -> str:
+    """Count the nodes and the findings, as in "3 nodes, no findings"."""
+    nodes = snapshot.evidence.topology.of_kind("node")
+    return f"{_how_many(len(nodes), 'node')}, {_how_many(len(snapshot.findings), 'finding')}"
 
 
 def _how_many(count: int, noun: str) -> str:
     return counted(count, noun) if count else f"no {noun}s"
 
 
-def _heading(evidence: Evidence) -> str:
-    routers = {each.name for each in evidence.topology.of_kind("router")}
-    nodes = (node for name, node in evidence.nodes.items() if name not in routers)
-    kinds = {each["kind"] for node in nodes for each in node["tunnels"]}
-    tunnels = " and ".join(sorted(_TUNNELS.get(each, each) for each in kinds))
-    return " · ".join(filter(None, (evidence.network, tunnels)))
+def _legend(snapshot: Snapshot, view: View) -> list[Json]:
+    return [{"sample": sample.to_json(), "text": text} for sample, text in legend(snapshot, view)]
 
 
-def _endpoints(evidence: Evidence, namespace: str) -> Json:
+def _finding(finding: Finding) -> Json:
+    return {
+        "kind": finding.kind,
+        "cause": finding.cause,
+        "remedy": finding.remedy,
+        "effects": list(finding.effects[:MAX_EFFECTS]),
+        "key": finding_key(finding),
+    }
+
+
+def _concerns(flow: Flow, namespace: str) -> bool:
+    """Return whether a flow involves a pod or Service of a namespace; "" matches all flows."""
+    return not namespace or any(f"/{namespace}/" in involved for involved in flow.involved_keys)
+
+
+def _probe_endpoints(evidence: Evidence, namespace: str) -> Json:
     """Return what a probe can start from and go to, labelled as ``podwire trace`` names them."""
-
-    def shown(kind: str) -> list[Object]:
-        found = (e for e in evidence.all(kind) if namespace in ("", e["metadata"]["namespace"]))
-        return sorted(found, key=lambda each: each["metadata"]["namespace"] != "default")
-
-    running = (each for each in shown("Pod") if each.get("status", {}).get("phase") == "Running")
-    pods = [{"key": object_key("pod", each), "label": objects.label(each)} for each in running]
-    machines = [
-        {"key": key("machine", each.name), "label": each.name}
-        for each in evidence.topology.of_kind("node", "machine", "client", "router")
-    ]
-    services = [
-        {"key": object_key("service", each), "label": label}
-        for each in shown("Service")
-        for label in _service_labels(each)
-    ]
+    pods = []
+    for pod in _objects_in(namespace, "Pod", evidence):
+        if pod.get("status", {}).get("phase") == "Running":
+            pods.append({"key": object_key("pod", pod), "label": objects.label(pod)})
+    machines = []
+    for machine in evidence.topology.of_kind("node", "machine", "client", "router"):
+        machines.append({"key": key("machine", machine.name), "label": machine.name})
+    services = []
+    for service in _objects_in(namespace, "Service", evidence):
+        for label in _service_labels(service):
+            services.append({"key": object_key("service", service), "label": label})
     sources = pods[:MAX_ENDPOINTS] + machines[:MAX_ENDPOINTS]
     return {"sources": sources, "targets": services[:MAX_ENDPOINTS] + sources}
 
 
+def _objects_in(namespace: str, kind: str, evidence: Evidence) -> list[Object]:
+    """Return the objects of a namespace, or for "" all of them, starting with the default one's."""
+    if namespace:
+        return [obj for obj in evidence.all(kind) if obj["metadata"]["namespace"] == namespace]
+    return sorted(evidence.all(kind), key=lambda obj: obj["metadata"]["namespace"] != "default")
+
+
 def _service_labels(service: Object) -> list[str]:
-    meta = service["metadata"]
-    name = meta["name"] + ("" if meta["namespace"] == "default" else f".{meta['namespace']}")
-    ports = dict.fromkeys(each["port"] for each in objects.ports_of(service))
-    return [f"{name}:{port}" for port in ports]
+    """Return a target such as "web.shop:80" for each port of a Service."""
+    name = service["metadata"]["name"]
+    namespace = service["metadata"]["namespace"]
+    if namespace != "default":
+        name += f".{namespace}"
+    labels = [f"{name}:{port['port']}" for port in objects.ports_of(service)]
+    # TCP and UDP may use the same port.
+    return list(dict.fromkeys(labels))

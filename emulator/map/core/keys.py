@@ -10,28 +10,37 @@ from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Object
-    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.finding import Finding, Subject
 
 
-_OF_LINKS: Final = (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED, FindingKind.LINK_LOSS)
+_LINK_FINDINGS: Final = (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED, FindingKind.LINK_LOSS)
 
 
 def object_key(kind: str, obj: Object) -> str:
-    """Return the key of a pod, Service or Gateway."""
+    """Return the key of an object whose ``kind`` is "pod", "service" or "gateway"."""
     return key(kind, obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
 
 
 def link_key(one: str, other: str) -> str:
-    """Return the key of the link between two machines."""
-    return key("link", max(one, other), min(one, other))
+    """Return the key of the link between two machines, whose order does not matter."""
+    first, second = sorted((one, other))
+    return key("link", name=second, namespace=first)
 
 
 def finding_key(finding: Finding) -> str:
     """Return the key of what a finding is about, or "" if that is not on the map."""
     kind, name, namespace = finding.subject
     if kind in ("Pod", "Service", f"Gateway.{GATEWAY_GROUP}"):
-        return key(kind.partition(".")[0].lower(), name, namespace)
+        without_group = kind.partition(".")[0]
+        return key(without_group.lower(), name, namespace)
     machine = name if kind == "Machine" else finding.node
-    if machine and finding.peer and finding.kind in _OF_LINKS:
+    if not machine:
+        return ""
+    if finding.peer and finding.kind in _LINK_FINDINGS:
         return link_key(machine, finding.peer)
-    return key("machine", machine) if machine else ""
+    return key("machine", machine)
+
+
+def finding_identity(finding: Finding) -> tuple[str, Subject]:
+    """Return what identifies a finding from one poll to the next, while its text may change."""
+    return finding.kind, finding.subject

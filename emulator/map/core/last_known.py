@@ -1,4 +1,9 @@
-"""Keeps the findings that cannot be checked while the API server is unavailable."""
+"""Keeps the findings that cannot be checked while the API server is unavailable.
+
+Many findings, such as a Service without endpoints, are derived from the API's objects.  Without the
+objects they would vanish from the map, as if the outage had resolved them.  The map therefore keeps
+showing them with the label "Last known" until the API server is back.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.causes import diagnose
+from podwire.emulator.map.core.keys import finding_identity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -17,23 +23,35 @@ if TYPE_CHECKING:
 
 def without_objects(evidence: Evidence, api_error: str) -> Evidence:
     """Return what is known without the API server, for each IP version."""
-    origin = evidence.origin and without_objects(evidence.origin, api_error)
+    origin = None
+    if evidence.origin is not None:
+        origin = without_objects(evidence.origin, api_error)
     return replace(evidence, objects={}, dns_logs={}, api_error=api_error, origin=origin)
 
 
 def last_known(
     findings: Sequence[Finding], evidence: Evidence, last: Snapshot | None
 ) -> tuple[Finding, ...]:
-    """Return the findings of ``last`` that need objects, if these are unavailable."""
+    """Return the findings of the ``last`` snapshot that an outage of the API server now hides.
+
+    ``findings`` and ``evidence`` are those of the present poll.
+    """
     if last is None or not evidence.api_error or not last.findings:
         return ()
-    kept = last.last_known
-    if not last.evidence.api_error:
-        blind = without_objects(last.evidence, evidence.api_error)
-        visible = {(each.kind, each.node) for each in diagnose(blind)}
-        kept = tuple(each for each in last.findings if (each.kind, each.node) not in visible)
-    current = {(each.kind, each.subject) for each in findings}
-    return tuple(each for each in kept if (each.kind, each.subject) not in current)
+    hidden: Sequence[Finding]
+    if last.evidence.api_error:
+        hidden = last.last_known
+    else:
+        hidden = _findings_that_need_objects(last, evidence.api_error)
+    current = set(map(finding_identity, findings))
+    return tuple(finding for finding in hidden if finding_identity(finding) not in current)
+
+
+def _findings_that_need_objects(snapshot: Snapshot, api_error: str) -> list[Finding]:
+    """Return the findings that a diagnosis of the same moment would miss without the objects."""
+    remaining = diagnose(without_objects(snapshot.evidence, api_error))
+    visible = {(finding.kind, finding.node) for finding in remaining}
+    return [finding for finding in snapshot.findings if (finding.kind, finding.node) not in visible]
 
 
 def as_last_known(finding: Finding) -> Finding:

@@ -10,12 +10,24 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 MAX_VALUE_LENGTH: Final = 1024
-# The server of the stream reads the last two.
+# "probe" and "step" are not part of a view; the server of the stream reads them.
 _PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "probe", "step")
 
 
 def parse_view(query: Mapping[str, Sequence[str]]) -> View:
     """Return the view that a parsed query asks for; raises ValueError if it is invalid."""
+    given = _single_values(query)
+    return View(
+        layers=_parse_layers(given.get("layers")),
+        namespace=given.get("namespace", ""),
+        selected=given.get("selected", ""),
+        opened=given.get("opened", ""),
+    )
+
+
+def _single_values(query: Mapping[str, Sequence[str]]) -> dict[str, str]:
+    """Validate the parameters of a query, and return the one value of each."""
+    given = {}
     for name, values in query.items():
         if name not in _PARAMETERS:
             raise ValueError(f"unknown parameter {name!r}; use {', '.join(_PARAMETERS)}")
@@ -23,15 +35,15 @@ def parse_view(query: Mapping[str, Sequence[str]]) -> View:
             raise ValueError(f"the parameter {name} must be given once")
         if len(values[0]) > MAX_VALUE_LENGTH:
             raise ValueError(f"the parameter {name} has more than {MAX_VALUE_LENGTH} characters")
-    given = {name: values[0] for name, values in query.items()}
-    layers = View.layers
-    if "layers" in given:
-        layers = frozenset(filter(None, given["layers"].split(",")))
+        given[name] = values[0]
+    return given
+
+
+def _parse_layers(names: str | None) -> frozenset[str]:
+    """Return the layers in a list with commas, or the default ones for None."""
+    if names is None:
+        return View.layers
+    layers = frozenset(names.split(",")) - {""}
     if unknown := layers.difference(LAYERS):
         raise ValueError(f"unknown layer {min(unknown)!r}; use {', '.join(LAYERS)}")
-    return View(
-        layers=layers,
-        namespace=given.get("namespace", ""),
-        selected=given.get("selected", ""),
-        opened=given.get("opened", ""),
-    )
+    return layers

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_state import NamespaceState, NodeState
 
+# The parts of the picture that a viewer can hide.
 LAYERS: Final = ("wire", "tunnels", "control", "traffic")
 
 
@@ -19,6 +21,11 @@ def key(kind: str, name: str, namespace: str = "") -> str:
     ``link/node-0/node-1`` (with sorted names), ``segment/NAME`` and ``group/NAME``.
     """
     return "/".join(filter(None, (kind, namespace, name)))
+
+
+def root_namespace(node: NodeState) -> NamespaceState:
+    """Return a machine's own network namespace, as opposed to those of its pods."""
+    return node["namespaces"][0]
 
 
 class Flow(NamedTuple):
@@ -38,8 +45,13 @@ class Flow(NamedTuple):
     is_refused: bool = False
 
     @property
+    def involved_keys(self) -> tuple[str, str, str]:
+        """The keys of the client, the server and the Service."""
+        return self.client, self.server, self.service
+
+    @property
     def has_failed(self) -> bool:
-        """Whether it loses packets or gets no reply."""
+        """Whether the flow loses packets or gets no reply."""
         return bool(self.drops_per_s or self.is_unanswered)
 
 
@@ -74,15 +86,16 @@ class Snapshot:
 
 @dataclass(frozen=True)
 class View:
-    """The choices of one viewer; all strings but ``layers`` and ``namespace`` are keys."""
+    """The choices of one viewer."""
 
     layers: frozenset[str] = frozenset(("wire", "tunnels", "traffic"))
     # The namespace whose pods and Services are shown; "" for all.
     namespace: str = ""
+    # The key of the selection, or "".
     selected: str = ""
-    # The group of machines that is opened in a large cluster.
+    # The key of the group of machines that is opened in a large cluster.
     opened: str = ""
-    # Machines and pods that must be drawn individually, such as those on a probe's path.
+    # The keys that must be drawn individually, such as those on a probe's path.
     pinned: frozenset[str] = frozenset()
     # The IP version whose addresses and tunnels are shown; 0 for the primary one.
     version: int = 0

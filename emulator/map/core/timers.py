@@ -1,4 +1,9 @@
-"""Finds the running timers that decide what happens next."""
+"""Finds the running timers that decide what happens next, which the page shows as countdowns.
+
+After a node has failed, for example, its peers' hold timers expire first.  Then the node monitor's
+grace period ends and the Node becomes NotReady, and at last its pods' tolerations end.  Such timers
+also run in a healthy cluster, so one is listed only if nothing is likely to restart it.
+"""
 
 from __future__ import annotations
 
@@ -8,21 +13,23 @@ from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.emulator.diagnosis.core.objects import label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.kube.client.meta import parse_time
-from podwire.emulator.map.core.scene.inventory import is_marked_ready
+from podwire.emulator.map.core.scene.states import is_marked_ready
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Container, Iterator, Mapping
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.node_state import NodeState, Session
 
 MAX_TIMERS: Final = 12
-# Keepalives are sent at least three times in a timeout, so a healthy peer is never silent so long.
+# Keepalives are sent at least three times in a timeout, so a healthy peer is never silent for this
+# share of it.
 SILENT_SHARE: Final = 0.5
 
 
 class Timer(NamedTuple):
-    """A timer that expires at a time in Unix seconds."""
+    """A timer that concerns the machine with ``key``, and expires at a time in Unix seconds."""
 
     text: str
     key: str
@@ -32,43 +39,68 @@ class Timer(NamedTuple):
 def timers(
     evidence: Evidence, read_at: Mapping[str, float], grace_s: float, now: float
 ) -> tuple[Timer, ...]:
-    """Return the timers, the next to expire first.
+    """Return the running timers, starting with the next one to expire.
 
     ``read_at`` is when each machine's state was read, and ``grace_s`` the node monitor's grace
     period, or 0 if it is unknown.
     """
-    found = list(_sessions(evidence, read_at))
+    candidates = list(_session_timers(evidence, read_at))
     if not evidence.api_error:
-        found += (*_grace_periods(evidence, grace_s, now), *_evictions(evidence))
-    running = (each for each in found if each.expires_at > now)
-    return tuple(sorted(running, key=lambda each: each.expires_at)[:MAX_TIMERS])
+        candidates += _grace_periods(evidence, grace_s, now)
+        candidates += _evictions(evidence)
+    running = [timer for timer in candidates if timer.expires_at > now]
+    running.sort(key=lambda timer: timer.expires_at)
+    return tuple(running[:MAX_TIMERS])
 
 
-def _sessions(evidence: Evidence, read_at: Mapping[str, float]) -> Iterator[Timer]:
-    groups: dict[tuple[str, str, str], dict[str, float]] = {}
+def _session_timers(evidence: Evidence, read_at: Mapping[str, float]) -> Iterator[Timer]:
+    """Yield one timer for all nodes that wait for the same peer in the same way."""
+    # By the peer, its problem and the timer's name: when the timer expires on each node.
+    waiting: dict[tuple[str, str, str], dict[str, float]] = {}
     for name, node in evidence.nodes.items():
-        cuts = [link for link in node["links"] if link["loss"] == 100]
-        cut = {peer for link in cuts for peer in link["peers"]}
+        cut_off = _cut_peers(node)
         for session in node["sessions"]:
-            peer, silent_s = session["peer"], session["silent_for_s"]
-            left_s = session["expires_in_s"]
-            # A timer that messages do not restart, such as a lease's, says nothing of the peer.
-            is_silent = silent_s > 0 and (
-                peer in evidence.silent
-                or peer in cut
-                or silent_s > SILENT_SHARE * (silent_s + left_s)
-            )
-            is_suspect = session["state"] == "suspect"
-            if session["timer"] and (is_silent or is_suspect or not session["up"]):
-                state = "silent" if session["up"] and is_silent else "unreachable"
-                ident = (peer or session["address"], "suspect" if is_suspect else state)
-                groups.setdefault((*ident, session["timer"]), {})[name] = read_at[name] + left_s
-    for (peer, state, timer), ends in groups.items():
-        text = f"{peer} {state}; {timer} on {listed(ends)}"
-        yield Timer(text, key("machine", peer), round(min(ends.values())))
+            if not session["timer"]:
+                continue
+            problem = _peer_problem(session, cut_off, evidence)
+            if not problem:
+                continue
+            peer = session["peer"] or session["address"]
+            expiries = waiting.setdefault((peer, problem, session["timer"]), {})
+            expiries[name] = read_at[name] + session["expires_in_s"]
+    for (peer, problem, timer_name), expiries in waiting.items():
+        text = f"{peer} {problem}; {timer_name} on {listed(expiries)}"
+        yield Timer(text, key("machine", peer), expires_at=round(min(expiries.values())))
+
+
+def _cut_peers(node: NodeState) -> set[str]:
+    """Return the machines to which a node's links lose every packet."""
+    peers: set[str] = set()
+    for link in node["links"]:
+        if link["loss"] == 100:
+            peers.update(link["peers"])
+    return peers
+
+
+def _peer_problem(session: Session, cut_off: Container[str], evidence: Evidence) -> str:
+    """Return "suspect", "unreachable" or "silent" for a session's peer, or "" if it is healthy."""
+    if session["state"] == "suspect":
+        return "suspect"
+    if not session["up"]:
+        return "unreachable"
+    silent_s = session["silent_for_s"]
+    if silent_s <= 0:
+        # A timer that messages do not restart, such as a lease's, says nothing about the peer.
+        return ""
+    timeout_s = silent_s + session["expires_in_s"]
+    is_known_to_fail = session["peer"] in evidence.silent or session["peer"] in cut_off
+    if is_known_to_fail or silent_s > SILENT_SHARE * timeout_s:
+        return "silent"
+    return ""
 
 
 def _grace_periods(evidence: Evidence, grace_s: float, now: float) -> Iterator[Timer]:
+    """Yield the time at which each Ready Node without heartbeats becomes NotReady."""
     if not grace_s:
         return
     for node in evidence.all("Node"):
@@ -76,40 +108,60 @@ def _grace_periods(evidence: Evidence, grace_s: float, now: float) -> Iterator[T
         lease = evidence.get("Lease", name, "kube-node-lease")
         if lease is None or not is_marked_ready(node):
             continue
-        renewed_at, machine = parse_time(lease["spec"].get("renewTime")), machine_of(name, evidence)
+        renewed_at = parse_time(lease["spec"].get("renewTime"))
+        machine = machine_of(name, evidence)
         if machine in evidence.silent or now - renewed_at > SILENT_SHARE * grace_s:
             text = f"{machine} sends no heartbeat; grace period until NotReady"
-            yield Timer(text, key("machine", machine), round(renewed_at + grace_s))
+            yield Timer(text, key("machine", machine), expires_at=round(renewed_at + grace_s))
 
 
 def _evictions(evidence: Evidence) -> Iterator[Timer]:
+    """Yield the time at which each NoExecute taint evicts its first pods."""
     for node in evidence.all("Node"):
-        name, taints = node["metadata"]["name"], node.get("spec", {}).get("taints") or ()
-        for taint in (each for each in taints if each["effect"] == "NoExecute"):
-            limits = {
-                label(pod): seconds
-                for pod in evidence.all("Pod")
-                if pod["spec"].get("nodeName") == name
-                and not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))
-                and (seconds := _tolerated_s(pod, taint))
-            }
-            if limits:
-                first_s, machine = min(limits.values()), machine_of(name, evidence)
-                pods = listed([pod for pod, each in limits.items() if each == first_s], "pods")
-                at = parse_time(taint.get("timeAdded")) + first_s
-                yield Timer(
-                    f"{machine} is tainted; eviction of {pods}", key("machine", machine), at
-                )
+        name = node["metadata"]["name"]
+        for taint in node.get("spec", {}).get("taints") or ():
+            if taint["effect"] != "NoExecute":
+                continue
+            tolerated = _tolerating_pods(name, taint, evidence)
+            if not tolerated:
+                continue
+            shortest_s = min(tolerated.values())
+            first_pods = [pod for pod, seconds in tolerated.items() if seconds == shortest_s]
+            machine = machine_of(name, evidence)
+            yield Timer(
+                text=f"{machine} is tainted; eviction of {listed(first_pods, 'pods')}",
+                key=key("machine", machine),
+                expires_at=parse_time(taint.get("timeAdded")) + shortest_s,
+            )
+
+
+def _tolerating_pods(node_name: str, taint: Object, evidence: Evidence) -> dict[str, int]:
+    """Return the live pods of a Node that tolerate a taint for a limited time, with that time."""
+    tolerated = {}
+    for pod in evidence.all("Pod"):
+        if pod["spec"].get("nodeName") != node_name:
+            continue
+        if is_finished(pod) or pod["metadata"].get("deletionTimestamp"):
+            continue
+        if seconds := _tolerated_s(pod, taint):
+            tolerated[label(pod)] = seconds
+    return tolerated
 
 
 def _tolerated_s(pod: Object, taint: Object) -> int:
     """Return for how long a pod tolerates a taint; 0 if not at all, or without a limit."""
-    limits = [
-        each["tolerationSeconds"]
-        for each in pod["spec"].get("tolerations") or ()
-        if each.get("key", "") in ("", taint["key"])
-        and each.get("effect", "") in ("", "NoExecute")
-        and (each.get("operator") == "Exists" or each.get("value") == taint.get("value"))
-        and each.get("tolerationSeconds") is not None
-    ]
+    limits: list[int] = []
+    for toleration in pod["spec"].get("tolerations") or ():
+        seconds = toleration.get("tolerationSeconds")
+        if seconds is not None and _matches(toleration, taint):
+            limits.append(seconds)
     return min(limits, default=0)
+
+
+def _matches(toleration: Object, taint: Object) -> bool:
+    """Return whether a toleration applies to a NoExecute taint."""
+    if toleration.get("key", "") not in ("", taint["key"]):
+        return False
+    if toleration.get("effect", "") not in ("", "NoExecute"):
+        return False
+    return toleration.get("operator") == "Exists" or toleration.get("value") == taint.get("value")

@@ -1,22 +1,29 @@
-"""Turns the nodes' packet counts into the smoothed rates of flows and machines."""
+"""Turns the machines' packet counts into smoothed rates of flows, machines and interfaces.
+
+Each rate is an exponential moving average.  Polls are not evenly spaced, so a new count gets the
+weight ``1 - exp(-elapsed / SMOOTHING_S)``: 12 % after 0.4 s, and 63 % after 3 s.  Such an average
+never reaches zero, so a rate is forgotten after ``IDLE_S`` without packets.
+
+A flow can fail without any drop being counted, so this module also tracks for how long each client
+has waited for a reply, and when its connections were last refused or abandoned.
+"""
 
 from __future__ import annotations
 
-import itertools
 import math
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.host.control.node_state import ROUTINE_DROPS
-from podwire.emulator.map.core.keys import object_key
-from podwire.emulator.map.core.snapshot import Flow, Load, NicLoad, key
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.map.core.conversations import Counts, count_flows
+from podwire.emulator.map.core.snapshot import Flow, Load, NicLoad, root_namespace
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object, Owner
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Conversation, NodeState
+    from podwire.emulator.map.core.conversations import FlowId
 
 # The time constant of the moving averages.
 SMOOTHING_S: Final = 3.0
@@ -28,53 +35,94 @@ UNANSWERED_S: Final = 2.0
 MAX_KNOWN_FLOWS: Final = 2000
 MAX_FLOWS: Final = 100
 
-# BGP and BFD, which the control plane's layer shows.
-_ROUTING_PORTS: Final = (179, 3784)
-# Other UDP traffic may well be one-way.
+# Two polls in virtual time can have the same time, which must not divide by zero.
+_MIN_ELAPSED_S: Final = 0.001
 _DNS_PORT: Final = 53
-_PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
-_PROBE_HANDLERS: Final = ("httpGet", "tcpSocket", "grpc")
-
-# The fields of ``Flow`` before its rates.
-_Ident = tuple[str, str, str, str, int]
+_NO_COUNTS: Final = Counts()
 
 
+@dataclass(slots=True)
 class _Rates:
-    """Moving averages of packets, bytes and drops per second."""
+    """Moving averages of packets, bytes and drops."""
 
-    def __init__(self) -> None:
-        self.values = [0.0, 0.0, 0.0]
-        self.idle_s = self.without_drops_s = 0.0
+    packets_per_s: float = 0.0
+    bytes_per_s: float = 0.0
+    drops_per_s: float = 0.0
+    idle_s: float = 0.0
+    without_drops_s: float = 0.0
 
-    def add(self, counts: Iterable[int], elapsed_s: float) -> None:
-        packets, octets, drops = counts
+    @property
+    def is_active(self) -> bool:
+        has_rate = bool(self.packets_per_s or self.bytes_per_s or self.drops_per_s)
+        return has_rate and self.idle_s < IDLE_S
+
+    def add(self, counts: Counts, elapsed_s: float) -> None:
+        """Move the averages towards the rates of the last ``elapsed_s`` seconds."""
         weight = 1 - math.exp(-elapsed_s / SMOOTHING_S)
-        pairs = zip(self.values, (packets, octets, drops), strict=True)
-        self.values = [rate + weight * (count / elapsed_s - rate) for rate, count in pairs]
-        self.idle_s = 0.0 if packets or octets or drops else self.idle_s + elapsed_s
-        self.without_drops_s = 0.0 if drops else self.without_drops_s + elapsed_s
+        self.packets_per_s += weight * (counts.packets / elapsed_s - self.packets_per_s)
+        self.bytes_per_s += weight * (counts.bytes / elapsed_s - self.bytes_per_s)
+        self.drops_per_s += weight * (counts.drops / elapsed_s - self.drops_per_s)
+        if counts.packets or counts.bytes or counts.drops:
+            self.idle_s = 0.0
+        else:
+            self.idle_s += elapsed_s
+        if counts.drops:
+            self.without_drops_s = 0.0
+        else:
+            self.without_drops_s += elapsed_s
         if self.without_drops_s >= IDLE_S:
-            self.values[2] = 0.0
+            self.drops_per_s = 0.0
 
-    def rounded(self) -> tuple[float, float, float]:
-        packets, octets, drops = (float(f"{each:.2g}") for each in self.values)
-        return packets, octets, drops
+
+@dataclass(slots=True)
+class _Meter:
+    """Derives rates from counters that only grow, such as those of a NIC."""
+
+    # The last reading, and its time.
+    total_bytes: int
+    total_drops: int
+    read_at: float
+    rates: _Rates = field(default_factory=_Rates)
+
+    def record(self, total_bytes: int, total_drops: int, read_at: float) -> None:
+        """Take a reading; one that is not newer than the last leaves the rates as they are."""
+        if read_at > self.read_at:
+            # The counters of a machine that has restarted begin at 0.
+            added = Counts(
+                bytes=max(0, total_bytes - self.total_bytes),
+                drops=max(0, total_drops - self.total_drops),
+            )
+            self.rates.add(added, read_at - self.read_at)
+        self.total_bytes = total_bytes
+        self.total_drops = total_drops
+        self.read_at = read_at
+
+
+class _Wait(NamedTuple):
+    """The times of a client's first and last request since it got a reply."""
+
+    first_request_at: float
+    last_request_at: float
+
+
+class _Failure(NamedTuple):
+    """The last connection of a flow that the server refused or the client abandoned."""
+
+    at: float
+    is_refused: bool
 
 
 class Traffic:
     """The rates of a cluster; ``update`` adds the counts of each poll."""
 
     def __init__(self, now: float) -> None:
-        self._at = now
-        self._flows: dict[_Ident, _Rates] = {}
-        # The times of each flow's first and last request since its last reply.
-        self._waiting: dict[_Ident, tuple[float, float]] = {}
-        # When a connection of each flow last failed, and whether it was refused.
-        self._failed: dict[_Ident, tuple[float, bool]] = {}
-        self._loads: dict[str, _Rates] = {}
-        self._counters: dict[str, tuple[int, int, float]] = {}
-        # By machine and interface: the rates, the last count of bytes, and its time.
-        self._nics: dict[tuple[str, str], tuple[_Rates, int, float]] = {}
+        self._updated_at = now
+        self._flows: dict[FlowId, _Rates] = {}
+        self._waits: dict[FlowId, _Wait] = {}
+        self._failures: dict[FlowId, _Failure] = {}
+        self._machines: dict[str, _Meter] = {}
+        # By machine and interface.
+        self._nics: dict[tuple[str, str], _Meter] = {}
 
     def update(
         self,
@@ -87,202 +135,130 @@ class Traffic:
 
         ``read_at`` has the times at which the machines' counters were read, if not ``now``.
         """
-        elapsed_s, self._at = max(now - self._at, 0.001), now
-        counts = self._counted(evidence, reports) if any(reports.values()) else {}
-        for ident in counts:
-            if len(self._flows) < MAX_KNOWN_FLOWS:
-                self._flows.setdefault(ident, _Rates())
-        for ident, rates in self._flows.items():
-            rates.add(counts.get(ident, (0, 0, 0))[:3], elapsed_s)
-        self._flows = {ident: each for ident, each in self._flows.items() if each.idle_s < IDLE_S}
-        self._failed = {e: last for e, last in self._failed.items() if now - last[0] < IDLE_S}
-        for ident, (packets, _, _, replies, refused, abandoned) in counts.items():
-            if (refused or abandoned) and ident in self._flows:
-                self._failed[ident] = now, bool(refused)
-            if replies:
-                self._waiting.pop(ident, None)
-            elif packets and (ident[3] != "udp" or ident[4] == _DNS_PORT):
-                self._waiting[ident] = self._waiting.get(ident, (now, now))[0], now
-        self._waiting = {ident: at for ident, at in self._waiting.items() if ident in self._flows}
-        before = self._counters
-        self._counters = {
-            name: (*_counters(name, each, evidence), (read_at or {}).get(name, now))
-            for name, each in evidence.nodes.items()
-        }
-        self._loads = {name: self._loads.get(name) or _Rates() for name in self._counters}
-        for name, (octets, drops, at) in self._counters.items():
-            old = before.get(name, (octets, drops, at))
-            if at > old[2]:
-                # The counters of a machine that has restarted begin at 0.
-                added = (0, max(0, octets - old[0]), max(0, drops - old[1]))
-                self._loads[name].add(added, at - old[2])
+        elapsed_s = max(now - self._updated_at, _MIN_ELAPSED_S)
+        self._updated_at = now
+        counts: dict[FlowId, Counts] = {}
+        if any(reports.values()):
+            counts = count_flows(evidence, reports, known=self._flows)
+        self._update_flows(counts, elapsed_s)
+        self._update_failures(counts, now)
+        self._update_waits(counts, now)
+        self._update_machines(evidence, now, read_at or {})
         if evidence.topology.is_routed:
             self._update_nics(evidence)
 
-    def _update_nics(self, evidence: Evidence) -> None:
-        before, self._nics = self._nics, {}
-        for name, state in evidence.nodes.items():
-            at = self._counters[name][2]
-            for nic, octets in _nic_bytes(name, state, evidence).items():
-                rates, old, old_at = before.get((name, nic)) or (_Rates(), octets, at)
-                if at > old_at:
-                    rates.add((0, max(0, octets - old), 0), at - old_at)
-                self._nics[name, nic] = rates, octets, at
-
-    def nic_loads(self) -> tuple[NicLoad, ...]:
-        """Return the loads of a routed cluster's interfaces that are not idle."""
-        return tuple(
-            NicLoad(*ident, rates.rounded()[1])
-            for ident, (rates, _, _) in self._nics.items()
-            if rates.idle_s < IDLE_S and any(rates.values)
-        )
-
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
-        late = {e for e, (first, last) in self._waiting.items() if last - first >= UNANSWERED_S}
-        late.update(self._failed)
-        refused = {ident for ident, (_, is_refused) in self._failed.items() if is_refused}
-        found = [Flow(*e, *r.rounded(), e in late, e in refused) for e, r in self._flows.items()]
-        found.sort(key=lambda each: (not each.has_failed, -each.drops_per_s, -each.bytes_per_s))
-        return tuple(sorted(found[:MAX_FLOWS]))
+        flows = [self._flow(flow_id) for flow_id in self._flows]
+        flows.sort(key=lambda flow: (not flow.has_failed, -flow.drops_per_s, -flow.bytes_per_s))
+        return tuple(sorted(flows[:MAX_FLOWS]))
 
     def loads(self) -> tuple[Load, ...]:
         """Return the loads of the machines that are not idle."""
-        return tuple(
-            Load(name, *rates.rounded()[1:])
-            for name, rates in self._loads.items()
-            if rates.idle_s < IDLE_S and any(rates.values)
+        loads = []
+        for name, meter in self._machines.items():
+            rates = meter.rates
+            if rates.is_active:
+                loads.append(Load(name, _rounded(rates.bytes_per_s), _rounded(rates.drops_per_s)))
+        return tuple(loads)
+
+    def nic_loads(self) -> tuple[NicLoad, ...]:
+        """Return the loads of a routed cluster's interfaces that are not idle."""
+        loads = []
+        for (machine, interface), meter in self._nics.items():
+            if meter.rates.is_active:
+                loads.append(NicLoad(machine, interface, _rounded(meter.rates.bytes_per_s)))
+        return tuple(loads)
+
+    def _flow(self, flow_id: FlowId) -> Flow:
+        rates = self._flows[flow_id]
+        failure = self._failures.get(flow_id)
+        wait = self._waits.get(flow_id)
+        waited_s = wait.last_request_at - wait.first_request_at if wait else 0.0
+        return Flow(
+            *flow_id,
+            packets_per_s=_rounded(rates.packets_per_s),
+            bytes_per_s=_rounded(rates.bytes_per_s),
+            drops_per_s=_rounded(rates.drops_per_s),
+            is_unanswered=failure is not None or waited_s >= UNANSWERED_S,
+            is_refused=failure is not None and failure.is_refused,
         )
 
-    def _counted(
-        self, evidence: Evidence, reports: Mapping[str, Iterable[Conversation]]
-    ) -> dict[_Ident, list[int]]:
-        """Return the packets, bytes, drops, replies, and refused and abandoned connections."""
-        names = _Names(evidence)
-        counts: dict[_Ident, list[int]] = {}
-        dropped = []
-        for machine, conversations in reports.items():
-            for each in itertools.filterfalse(names.is_routing, conversations):
-                ident = names.ident(each)
-                is_active = each["packets"] or each.get("abandoned")
-                if is_active and names.is_counted_on(machine, each) and not names.is_routine(each):
-                    found = counts.setdefault(ident, [0] * 6)
-                    found[:2] = found[0] + each["packets"], found[1] + each["bytes"]
-                    found[3] += each.get("replies", 1)
-                    found[4] += each.get("refused", 0)
-                    found[5] += each.get("abandoned", 0)
-                if each["drops"]:
-                    dropped.append((ident, each["drops"]))
-        # Behind the client's node, a packet no longer shows which Service it was sent to.
-        through = {(*each[:2], *each[3:]): each for each in (*self._flows, *counts)}
-        for ident, drops in dropped:
-            is_known = bool(ident[2]) or ident in counts
-            flow = ident if is_known else through.get((*ident[:2], *ident[3:]), ident)
-            counts.setdefault(flow, [0] * 6)[2] += drops
-        for found in counts.values():
-            # Conntrack keeps no connection whose first packet is dropped.
-            found[0] = found[0] or found[2]
-        return counts
+    def _update_flows(self, counts: Mapping[FlowId, Counts], elapsed_s: float) -> None:
+        for flow_id in counts:
+            if flow_id not in self._flows and len(self._flows) < MAX_KNOWN_FLOWS:
+                self._flows[flow_id] = _Rates()
+        for flow_id, rates in list(self._flows.items()):
+            rates.add(counts.get(flow_id, _NO_COUNTS), elapsed_s)
+            if rates.idle_s >= IDLE_S:
+                del self._flows[flow_id]
+
+    def _update_failures(self, counts: Mapping[FlowId, Counts], now: float) -> None:
+        for flow_id, failure in list(self._failures.items()):
+            if now - failure.at >= IDLE_S:
+                del self._failures[flow_id]
+        for flow_id, added in counts.items():
+            if flow_id in self._flows and (added.refused or added.abandoned):
+                self._failures[flow_id] = _Failure(at=now, is_refused=bool(added.refused))
+
+    def _update_waits(self, counts: Mapping[FlowId, Counts], now: float) -> None:
+        for flow_id, added in counts.items():
+            if added.replies:
+                self._waits.pop(flow_id, None)
+            elif added.packets and _expects_replies(flow_id):
+                earlier = self._waits.get(flow_id)
+                first_request_at = earlier.first_request_at if earlier else now
+                self._waits[flow_id] = _Wait(first_request_at, last_request_at=now)
+        for flow_id in self._waits.keys() - self._flows.keys():
+            del self._waits[flow_id]
+
+    def _update_machines(
+        self, evidence: Evidence, now: float, read_at: Mapping[str, float]
+    ) -> None:
+        """Read the meters of the machines that responded, and forget those of the others."""
+        previous, self._machines = self._machines, {}
+        for name, node in evidence.nodes.items():
+            total_bytes = sum(_nic_bytes(name, node, evidence).values())
+            total_drops = _dropped_packets(node)
+            at = read_at.get(name, now)
+            meter = previous.get(name) or _Meter(total_bytes, total_drops, at)
+            meter.record(total_bytes, total_drops, at)
+            self._machines[name] = meter
+
+    def _update_nics(self, evidence: Evidence) -> None:
+        previous, self._nics = self._nics, {}
+        for name, node in evidence.nodes.items():
+            at = self._machines[name].read_at
+            for nic, total_bytes in _nic_bytes(name, node, evidence).items():
+                meter = previous.get((name, nic)) or _Meter(total_bytes, total_drops=0, read_at=at)
+                meter.record(total_bytes, total_drops=0, read_at=at)
+                self._nics[name, nic] = meter
 
 
-def _nic_bytes(name: str, state: NodeState, evidence: Evidence) -> dict[str, int]:
+def _rounded(rate: float) -> float:
+    """Round a rate to two significant digits, so that steady traffic gives equal frames."""
+    return float(f"{rate:.2g}")
+
+
+def _expects_replies(flow_id: FlowId) -> bool:
+    """Return whether a flow's server should reply; UDP other than DNS may well be one-way."""
+    return flow_id.protocol != "udp" or flow_id.port == _DNS_PORT
+
+
+def _nic_bytes(name: str, node: NodeState, evidence: Evidence) -> dict[str, int]:
     """Return the bytes that each NIC of a machine has received and sent."""
     machine = evidence.topology.by_name.get(name)
-    nics = {each.name for each in machine.interfaces} if machine else set()
-    devices = (each for each in state["namespaces"][0]["devices"] if each["name"] in nics)
-    return {each["name"]: each["rx_bytes"] + each["tx_bytes"] for each in devices}
+    if machine is None:
+        return {}
+    nics = {nic.name for nic in machine.interfaces}
+    totals = {}
+    for device in root_namespace(node)["devices"]:
+        if device["name"] in nics:
+            totals[device["name"]] = device["rx_bytes"] + device["tx_bytes"]
+    return totals
 
 
-def _counters(name: str, state: NodeState, evidence: Evidence) -> tuple[int, int]:
-    """Return the bytes through a machine's NICs, and the packets that it has dropped."""
-    drops = state["namespaces"][0]["drops"]
-    dropped = sum(count for reason, count in drops.items() if reason not in ROUTINE_DROPS)
-    return sum(_nic_bytes(name, state, evidence).values()), dropped
-
-
-def _probed_ports(pod: Object) -> Iterator[int]:
-    """Yield the ports to which the kubelet sends a pod's probes."""
-    named = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}
-    for container in pod["spec"]["containers"]:
-        for probe, handler in itertools.product(_PROBES, _PROBE_HANDLERS):
-            if port := (container.get(probe) or {}).get(handler, {}).get("port"):
-                yield named.get(port, port)
-
-
-class _Names:
-    """Finds the pods, machines and Services that addresses stand for."""
-
-    def __init__(self, evidence: Evidence) -> None:
-        self._evidence = evidence
-        self._machines = {
-            format_ip(ip): machine.name for ip, machine in evidence.topology.by_address.items()
-        }
-        self._pods: dict[str, Object] = {}
-        self._owners: dict[str, Owner] = {}
-        # The keys of Services by their addresses, and of those with node ports by their endpoints.
-        self._services: dict[str, str] = {}
-        self._node_ports: dict[tuple[str, int], str] = {}
-        for view in map(evidence.of_version, evidence.versions):
-            self._pods.update(view.pods_by_address)
-            self._owners.update(view.owners)
-            for service in view.all("Service"):
-                self._add_service(service, view)
-
-    def _add_service(self, service: Object, view: Evidence) -> None:
-        name = object_key("service", service)
-        for address in (service["spec"].get("clusterIP"), *objects.external_addresses(service)):
-            self._services[address] = name
-        if any(port.get("nodePort") for port in objects.ports_of(service)):
-            for endpoint in objects.endpoints_of(service, None, view):
-                self._node_ports[endpoint.ip, endpoint.port] = name
-
-    def _home(self, address: str) -> str:
-        """Return the machine that has an address, or runs the pod that has it; else ""."""
-        if (pod := self._pods.get(address)) is not None:
-            return objects.machine_of(pod["spec"].get("nodeName", ""), self._evidence)
-        owner = self._owners.get(address)
-        return self._machines.get(address) or (owner.node if owner else "")
-
-    def _key(self, address: str) -> str:
-        if (pod := self._pods.get(address)) is not None:
-            return object_key("pod", pod)
-        if address in self._services:
-            return self._services[address]
-        home = self._home(address)
-        return key("machine", home) if home else key("address", address)
-
-    def ident(self, each: Conversation) -> _Ident:
-        service = self._services.get(each["address"], "")
-        if not service and each["address"] != each["server"]:
-            service = self._node_ports.get((each["server"], each["port"]), "")
-        ends = self._key(each["client"]), self._key(each["server"])
-        return *ends, service, each["protocol"], each["port"]
-
-    def is_routing(self, each: Conversation) -> bool:
-        """Whether it is a session between a routed cluster's machines."""
-        is_between = each["client"] in self._machines and each["server"] in self._machines
-        return is_between and each["port"] in _ROUTING_PORTS and self._evidence.topology.is_routed
-
-    def is_routine(self, each: Conversation) -> bool:
-        """Whether it is the control plane's scrape of a node, or a kubelet's check of a pod."""
-        client = self._evidence.topology.by_name.get(self._machines.get(each["client"], ""))
-        if client is not None and client.kind == "server" and each["server"] in self._machines:
-            return True
-        pod = self._pods.get(each["address"])
-        if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
-            return False
-        return each["port"] in _probed_ports(pod)
-
-    def is_counted_on(self, machine: str, each: Conversation) -> bool:
-        """Whether this is the one of the machines on a conversation's path that counts it.
-
-        That is the client's node, and for a client outside the nodes the one that it addressed.
-        """
-        known = self._evidence.topology.by_name
-        home = self._home(each["client"])
-        if home in known and known[home].kind == "node":
-            return machine == home
-        is_node = machine in known and known[machine].kind == "node"
-        return is_node and (
-            each["address"] != each["server"] or machine == self._home(each["server"])
-        )
+def _dropped_packets(node: NodeState) -> int:
+    """Return how many packets a machine has dropped for reasons that indicate a problem."""
+    drops = root_namespace(node)["drops"]
+    return sum(count for reason, count in drops.items() if reason not in ROUTINE_DROPS)

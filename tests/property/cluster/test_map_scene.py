@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.geometry import fit_pod, width_of, workload_of
 from podwire.emulator.map.core.scene.markup import markup, svg_file
+from podwire.emulator.map.core.scene.typography import fit_pod, width_of, workload_of
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix

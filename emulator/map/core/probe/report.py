@@ -1,4 +1,7 @@
-"""A trace in the words and tables that the Probe tab and the files show; plain data."""
+"""Describes a trace in the words and tables that the Probe tab and the files show.
+
+The result is plain data: the page receives it as JSON, and ``document`` turns it into markup.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 from podwire.emulator.diagnosis.core.journey import destination_of, source_of
 from podwire.emulator.diagnosis.core.path import TUNNELS, route_text, rule_text
+from podwire.emulator.map.core.wording import join_present
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.path import Stage
@@ -25,7 +29,7 @@ class Field(TypedDict):
 
 
 class Table(TypedDict):
-    """One header."""
+    """One header of a packet."""
 
     title: str
     fields: list[Field]
@@ -63,66 +67,91 @@ class Report(TypedDict):
 
 def report_of(traced: Traced) -> Report:
     """Describe a trace; its stages are those of ``path`` in its JSON."""
-    path = traced.path
+    stages = []
+    previous = None
+    for stage in traced.path:
+        stages.append(_entry(stage, previous))
+        previous = stage
     ending = [
         ("Result", traced.outcome + traced.measurements),
         ("Cause", traced.cause),
         ("Remedy", traced.remedy),
-        *(("Note", note) for note in traced.notes),
     ]
+    for note in traced.notes:
+        ending.append(("Note", note))
     return {
         "heading": traced.heading,
         "delivered": traced.delivered,
-        "stages": [_entry(*pair) for pair in zip(path, [None, *path], strict=False)],
+        "stages": stages,
         "ending": [(label, text) for label, text in ending if text],
     }
 
 
 def _entry(stage: Stage, previous: Stage | None) -> Entry:
-    rule, route = stage["rule"], stage["route"]
-    facts = [("Rule", rule_text(rule))] if rule else []
-    facts += [("Route", route_text(route))] if route else []
-    is_between = stage["kind"] == "wire" and not stage["dropped"]
-    if previous is not None and previous["direction"] != stage["direction"]:
+    facts = []
+    if rule := stage["rule"]:
+        facts.append(("Rule", rule_text(rule)))
+    if route := stage["route"]:
+        facts.append(("Route", route_text(route)))
+    place = join_present("/", stage["node"], stage["pod"])
+    if stage["kind"] == "wire" and not stage["dropped"]:
+        # The packet is between two machines.
+        place = ""
+    if previous is not None and not _is_same_packet(previous, stage):
         previous = None
     return {
         "kind": stage["kind"],
-        "place": "" if is_between else "/".join(filter(None, (stage["node"], stage["pod"]))),
+        "place": place,
         "summary": stage["summary"],
         "dropped": stage["dropped"],
         "facts": facts,
-        "packets": _packets(stage, None if stage["kind"] in _OTHER_PACKETS else previous),
-        "steps": [f"{each['node']} {each['stage']}: {each['detail']}" for each in stage["steps"]],
+        "packets": _packets(stage, previous),
+        "steps": [f"{step['node']} {step['stage']}: {step['detail']}" for step in stage["steps"]],
     }
 
 
+def _is_same_packet(previous: Stage, stage: Stage) -> bool:
+    return previous["direction"] == stage["direction"] and stage["kind"] not in _OTHER_PACKETS
+
+
 def _packets(stage: Stage, previous: Stage | None) -> list[Packet]:
-    before, after = (previous and previous["after"]) or stage["before"], stage["after"]
-    if stage["before"] is None or before is None or after is None:
+    """Return the packet before and after a stage; ``previous`` is the same packet's last stage."""
+    before, after = stage["before"], stage["after"]
+    if before is None or after is None:
         return []
-    first = _packet("Before", before, previous["outer"] if previous else None, before)
-    last = _packet("After", after, stage["outer"], before)
-    if (first["inner"], first["outer"]) == (last["inner"], last["outer"]):
+    outer_before = None
+    if previous is not None:
+        # This also shows what has changed between the two stages.
+        before = previous["after"] or before
+        outer_before = previous["outer"]
+    first = _packet("Before", before, outer=outer_before, compared_with=before)
+    last = _packet("After", after, outer=stage["outer"], compared_with=before)
+    if first["inner"] == last["inner"] and first["outer"] == last["outer"]:
         return [{**last, "title": "Packet"}]
     return [first, last]
 
 
-def _packet(title: str, header: Header, outer: Header | None, earlier: Header) -> Packet:
-    flags = f" [{header['flags']}]" if header["protocol"] == "tcp" else f" {header['flags']}"
-    inner = _table((header["protocol"].upper() + flags).strip(), header, earlier)
+def _packet(title: str, header: Header, *, outer: Header | None, compared_with: Header) -> Packet:
+    protocol, flags = header["protocol"], header["flags"]
+    if protocol == "tcp":
+        flags = f"[{flags}]"
+    inner = _table(f"{protocol.upper()} {flags}".strip(), header, compared_with)
     if outer is None:
         return {"title": title, "inner": inner, "outer": None}
-    name = TUNNELS[outer["tunnel"]] + (f", VNI {outer['vni']}" if outer["vni"] else "")
-    return {"title": title, "inner": inner, "outer": _table(name, outer, outer)}
+    tunnel = TUNNELS[outer["tunnel"]]
+    if outer["vni"]:
+        tunnel += f", VNI {outer['vni']}"
+    return {"title": title, "inner": inner, "outer": _table(tunnel, outer, compared_with=outer)}
 
 
-def _table(title: str, header: Header, earlier: Header) -> Table:
-    old = _values(earlier)
-    fields: list[Field] = [
-        {"label": label, "value": value, "changed": value != old[label]}
-        for label, value in _values(header).items()
-        if not (header["tunnel"] and label == "TTL")
-    ]
+def _table(title: str, header: Header, compared_with: Header) -> Table:
+    """Return the fields of a header, and mark those that differ from an earlier one."""
+    earlier = _values(compared_with)
+    fields: list[Field] = []
+    for label, value in _values(header).items():
+        if header["tunnel"] and label == "TTL":
+            continue
+        fields.append({"label": label, "value": value, "changed": value != earlier[label]})
     return {"title": title, "fields": fields}
 
 

@@ -1,289 +1,155 @@
-"""The machines, pods and Services of a snapshot, with the words for their states."""
+"""Lists what there is to draw for one view: machines, pods, Services and faulty links."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.controllers.shared.core.pods import is_finished
-from podwire.emulator.diagnosis.core.families import only
-from podwire.emulator.diagnosis.core.objects import condition, external_addresses, label, machine_of
-from podwire.emulator.diagnosis.core.obstacle import sides
-from podwire.emulator.diagnosis.core.services.gateways import world_of
-from podwire.emulator.diagnosis.core.services.pods import is_ready
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.diagnosis.core.objects import machine_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
-from podwire.emulator.kube.gateway.entrances import proxies_of, published
-from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
-from podwire.emulator.kube.gateway.tables import backends_of, table_of
 from podwire.emulator.map.core.keys import object_key
+from podwire.emulator.map.core.scene.services import (
+    endpoints_by_service,
+    summarize_gateway,
+    summarize_service,
+)
+from podwire.emulator.map.core.scene.states import STATES, link_faults, machine_states, pod_state
 from podwire.emulator.map.core.snapshot import key
-from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import HANG, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.map.core.scene.services import Service
+    from podwire.emulator.map.core.scene.states import FaultBetween, State
     from podwire.emulator.map.core.snapshot import Snapshot, View
-    from podwire.emulator.net.topology import Machine
 
-# From the best to the worst.
-TONES: Final = ("idle", "good", "busy", "bad")
-
-
-class State(NamedTuple):
-    """A state's identifier, the word that is shown, and one of ``TONES``."""
-
-    name: str
-    word: str
-    tone: str
-
-
-# The lines for routes in a Gateway's box.
-MAX_ROUTE_LINES: Final = 2
-_STATES: Final = {
-    each.name: each
-    for each in (
-        State("ready", "Ready", "good"),
-        State("running", "running", "good"),
-        State("not-ready", "NotReady", "busy"),
-        State("starting", "starting", "busy"),
-        State("stopping", "stopping", "busy"),
-        State("slow", "slow", "busy"),
-        State("partitioned", "partitioned", "busy"),
-        State("cut-off", "cut off", "bad"),
-        State("nic-down", "NIC down", "bad"),
-        State("silent", "no reply", "bad"),
-        State("crashed", "crashed", "bad"),
-        State("powered-off", "no power", "bad"),
-        State("hung", "hung", "bad"),
-    )
-}
-# The states in which a machine runs nothing.
-DOWN: Final = frozenset(("silent", "crashed", "powered-off", "hung"))
+# The kind of object in the evidence for each kind of key.
+_OBJECT_KINDS: Final = {"pod": "Pod", "service": "Service", "gateway": f"Gateway.{GATEWAY_GROUP}"}
 
 
 class Pod(NamedTuple):
-    """A pod; ``machine`` is "" until it is scheduled."""
+    """A pod as the picture shows it."""
 
     key: str
     name: str
-    # That of the IP version which is viewed comes first.
+    # The address of the IP version that is viewed comes first.
     addresses: tuple[str, ...]
+    # "" until the pod is scheduled.
     machine: str
     state: State
     is_system: bool
 
 
-class Service(NamedTuple):
-    """A Service or a Gateway; ``endpoints`` has the readiness of its pods and backends, by key."""
-
-    key: str
-    name: str
-    # The cluster IPs with the ports, and then the external addresses; or a Gateway's routes.
-    addresses: tuple[str, ...]
-    endpoints: Mapping[str, bool]
-    is_system: bool
-    kind: str = "Service"
-
-
-class LinkFault(NamedTuple):
-    """What happens to the packets between two sets of machines; ``near`` is the smaller."""
-
-    near: frozenset[str]
-    far: frozenset[str]
-    effect: str
-    is_cut: bool
-
-    @property
-    def tone(self) -> str:
-        """One of ``TONES``."""
-        return "bad" if self.is_cut else "busy"
-
-
 @dataclass(frozen=True)
 class Inventory:
-    """What there is to draw; pods and Services are by key, and the system's come last."""
+    """What there is to draw.  Among the pods and the Services, those of the system come last."""
 
+    # By the name of the machine.
     states: Mapping[str, State]
-    pods: Mapping[str, Pod]
     pods_on: Mapping[str, list[Pod]]
+    # By key; the Services include the Gateways.
+    pods: Mapping[str, Pod]
     services: Mapping[str, Service]
-    link_faults: list[LinkFault]
+    link_faults: list[FaultBetween]
     is_dual_stack: bool
 
 
 def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
     """List the machines, the namespace's objects, and those that its pods fail to reach."""
-    evidence, namespace, wanted = snapshot.evidence, view.namespace, {*view.pinned, view.selected}
-    for flow in snapshot.flows:
-        if flow.has_failed and flow.client.startswith(key("pod", namespace) + "/"):
-            wanted.update(flow[:3])
-
-    def shown(kind: str, prefix: str = "") -> Iterable[tuple[str, list[Object]]]:
-        """Return each object as each IP version sees it."""
-        found: dict[str, list[Object]] = {}
-        for each in (obj for seen in views_of(evidence) for obj in seen.all(kind)):
-            name = object_key(prefix or kind.lower(), each)
-            if namespace in ("", each["metadata"].get("namespace")) or name in wanted:
-                found.setdefault(name, []).append(each)
-        return found.items()
-
-    nodes = {each["metadata"]["name"]: each for each in evidence.all("Node")}
-    machines = {name: machine_of(name, evidence) for name in nodes}
-    faults = list(_link_faults(evidence))
-    ready = {machines[name]: is_marked_ready(node) for name, node in nodes.items()}
-    states = {
-        each.name: _STATES[_machine_state(each, evidence, faults, ready)]
-        for each in evidence.topology.machines
-    }
-    active = evidence.topology.faults
-    hangs = (e for e in active if isinstance(e.fault, ProcessFault) and e.fault.kind == HANG)
-    hung = {key("pod", name) for each in hangs for name, _ in each.pods}
-    pods = [_pod(name, each, machines, states) for name, each in shown("Pod")]
-    pods = [each._replace(state=_STATES["hung"]) if each.key in hung else each for each in pods]
-    pods.sort(key=lambda each: (each.is_system, each.key))
+    evidence = snapshot.evidence
+    faults = link_faults(evidence)
+    states = machine_states(evidence, faults)
+    pods = _pods(snapshot, view, states)
     pods_on: dict[str, list[Pod]] = {}
     for pod in pods:
         pods_on.setdefault(pod.machine, []).append(pod)
-    endpoints = _endpoints(evidence.origin or evidence)
-    services = [_service(name, each, endpoints.get(name, {})) for name, each in shown("Service")]
-    if gateways := dict(shown(f"Gateway.{GATEWAY_GROUP}", "gateway")):
-        services += (_gateway(name, each[0], evidence) for name, each in gateways.items())
-    services.sort(key=lambda each: (each.is_system, each.key))
-    by_key = {each.key: each for each in services}
-    is_dual = len(evidence.versions) > 1
-    return Inventory(states, {each.key: each for each in pods}, pods_on, by_key, faults, is_dual)
+    return Inventory(
+        states=states,
+        pods_on=pods_on,
+        pods={pod.key: pod for pod in pods},
+        services={service.key: service for service in _services(snapshot, view)},
+        link_faults=faults,
+        is_dual_stack=len(evidence.versions) > 1,
+    )
 
 
-def views_of(evidence: Evidence) -> list[Evidence]:
+def per_ip_version(evidence: Evidence) -> list[Evidence]:
     """Return the evidence itself, and in a dual-stack cluster that of the other IP version."""
-    others = (each for each in evidence.versions if each != evidence.version)
-    return [evidence, *map(evidence.of_version, others)]
+    result = [evidence]
+    for version in evidence.versions:
+        if version != evidence.version:
+            result.append(evidence.of_version(version))
+    return result
 
 
-def is_marked_ready(obj: Object) -> bool:
-    """Whether the Ready condition of a Node or pod is true."""
-    return condition(obj, "Ready").get("status") == "True"
+def _visible_objects(kind: str, snapshot: Snapshot, view: View) -> dict[str, list[Object]]:
+    """Return the objects that a view shows, by key, each with one copy for each IP version."""
+    # These are shown even if they are in another namespace.
+    wanted = {*view.pinned, view.selected}
+    own_pods = key("pod", view.namespace) + "/"
+    for flow in snapshot.flows:
+        if flow.has_failed and flow.client.startswith(own_pods):
+            wanted.update(flow.involved_keys)
+    visible: dict[str, list[Object]] = {}
+    for evidence in per_ip_version(snapshot.evidence):
+        for obj in evidence.all(_OBJECT_KINDS[kind]):
+            obj_key = object_key(kind, obj)
+            if view.namespace in ("", obj["metadata"].get("namespace")) or obj_key in wanted:
+                visible.setdefault(obj_key, []).append(obj)
+    return visible
 
 
-def _link_faults(evidence: Evidence) -> Iterator[LinkFault]:
-    known = evidence.topology.by_name
-    pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
-    responding = known.keys() - evidence.silent.keys()
-    for name, node in evidence.nodes.items():
-        if name not in known:
-            continue
-        for link in node["links"]:
-            alike = pairs.setdefault((link["effect"], link["loss"] == 100), [])
-            alike += [(name, peer) for peer in link["peers"] if peer in responding and peer != name]
-    for (effect, is_cut), found in pairs.items():
-        for both in sides(found):
-            near, far = sorted(both, key=lambda side: (len(side), min(side)))
-            yield LinkFault(near, far, effect, is_cut)
+def _pods(snapshot: Snapshot, view: View, states: Mapping[str, State]) -> list[Pod]:
+    evidence = snapshot.evidence
+    machines_by_node = {}
+    for node in evidence.all("Node"):
+        node_name = node["metadata"]["name"]
+        machines_by_node[node_name] = machine_of(node_name, evidence)
+    hung = _hung_pods(evidence)
+    pods = []
+    for pod_key, per_version in _visible_objects("pod", snapshot, view).items():
+        obj = per_version[0]
+        node_name = obj["spec"].get("nodeName", "")
+        machine = machines_by_node.get(node_name, node_name)
+        pod = Pod(
+            key=pod_key,
+            name=obj["metadata"]["name"],
+            addresses=_pod_addresses(per_version),
+            machine=machine if machine in states else "",
+            state=STATES["hung"] if pod_key in hung else pod_state(obj, states.get(machine)),
+            is_system=obj["metadata"].get("namespace") == "kube-system",
+        )
+        pods.append(pod)
+    return sorted(pods, key=lambda pod: (pod.is_system, pod.key))
 
 
-def _machine_state(
-    machine: Machine, evidence: Evidence, faults: list[LinkFault], ready: Mapping[str, bool]
-) -> str:
-    name = machine.name
-    if machine.state != "running":
-        return machine.state
-    if name in evidence.slow:
-        return "slow"
-    if name in evidence.silent:
-        return "silent"
-    if name in evidence.nodes and machine.interfaces:
-        devices = evidence.nodes[name]["namespaces"][0]["devices"]
-        down = {each["name"] for each in devices if not each["up"]}
-        if all(each.name in down for each in machine.interfaces):
-            return "nic-down"
-    detours = evidence.nodes[name]["detours"] if name in evidence.nodes else {}
-    for near, far, _, is_cut in faults:
-        if is_cut and name in near and len(far) > 1 and not far <= detours.keys():
-            is_alone = len(near) == 1 and evidence.nodes.keys() <= near | far
-            return "cut-off" if is_alone else "partitioned"
-    if name not in ready:
-        return "running"
-    return "ready" if ready[name] else "not-ready"
+def _hung_pods(evidence: Evidence) -> set[str]:
+    """Return the keys of the pods whose processes an injected fault has stopped."""
+    keys = set()
+    for active in evidence.topology.faults:
+        if isinstance(active.fault, ProcessFault) and active.fault.kind == HANG:
+            keys |= {key("pod", qualified_name) for qualified_name, _ in active.pods}
+    return keys
 
 
-def _pod(
-    name: str, views: list[Object], machines: Mapping[str, str], states: Mapping[str, State]
-) -> Pod:
-    pod = views[0]
-    meta, status = pod["metadata"], pod.get("status", {})
-    node = pod["spec"].get("nodeName", "")
-    machine = machines.get(node, node)
-    if is_finished(pod):
-        word = status["phase"]
-        state = State("finished", word, "bad" if word == "Failed" else "idle")
-    elif machine in states and states[machine].name in DOWN:
-        state = State("unreachable", "unreachable", "bad")
-    elif meta.get("deletionTimestamp"):
-        state = State("terminating", "terminating", "idle")
-    elif is_ready(pod):
-        state = _STATES["ready"]
-    else:
-        state = State("not-ready", "not ready" if node else "Pending", "busy")
-    is_system = meta.get("namespace") == "kube-system"
-    machine = machine if machine in states else ""
-    addresses = dict.fromkeys(each.get("status", {}).get("podIP") for each in views)
-    return Pod(name, meta["name"], tuple(filter(None, addresses)), machine, state, is_system)
+def _pod_addresses(per_version: Sequence[Object]) -> tuple[str, ...]:
+    addresses = []
+    for pod in per_version:
+        address = pod.get("status", {}).get("podIP")
+        if address and address not in addresses:
+            addresses.append(address)
+    return tuple(addresses)
 
 
-def _endpoints(evidence: Evidence) -> dict[str, dict[str, bool]]:
-    found: dict[str, dict[str, bool]] = {}
-    for piece in evidence.all("EndpointSlice"):
-        namespace = piece["metadata"].get("namespace", "")
-        service = (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name", "")
-        pods = found.setdefault(key("service", service, namespace), {})
-        for each in piece.get("endpoints") or ():
-            target = each.get("targetRef") or {}
-            if target.get("kind") == "Pod":
-                is_up = (each.get("conditions") or {}).get("ready") is not False
-                pods[key("pod", target.get("name", ""), namespace)] = is_up
-    return found
-
-
-def _cluster_address(service: Object) -> str:
-    spec = service.get("spec", {})
-    address = spec.get("externalName") or spec.get("clusterIP", "")
-    ports = ",".join(dict.fromkeys(str(each["port"]) for each in spec.get("ports") or ()))
-    host = "headless" if address == "None" else address
-    return join_host_port(host, ports) if host and ports else host
-
-
-def _service(name: str, views: list[Object], endpoints: Mapping[str, bool]) -> Service:
-    meta, addresses = views[0]["metadata"], [*filter(None, map(_cluster_address, views))]
-    external = ", ".join(dict.fromkeys(ip for each in views for ip in external_addresses(each)))
-    if views[0].get("spec", {}).get("type") == "LoadBalancer":
-        addresses.append(f"LB {external or 'pending'}")
-    elif external:
-        addresses.append(f"external {external}")
-    is_system = meta.get("namespace") in ("kube-system", PROXY_NAMESPACE)
-    is_system |= name == "service/default/kubernetes"
-    return Service(name, meta["name"], tuple(dict.fromkeys(addresses)), endpoints, is_system)
-
-
-def _gateway(name: str, gateway: Object, evidence: Evidence) -> Service:
-    world = evidence.derived(world_of)
-    table, pods = table_of(world, gateway), evidence.pods_by_address
-    proxies = sorted(proxies_of(world, gateway) & pods.keys())
-    ends = {object_key("pod", pods[each]): True for each in proxies}
-    routes: dict[str, dict[str, None]] = {label(each.route): {} for each in table.parents}
-    for route, each in backends_of(table):
-        routes[label(route)][each.name] = None
-        ends[key("service", each.name, each.namespace)] = bool(each.endpoints)
-    accepted = {label(each.route) for each in table.parents if each.hostnames}
-    lines = [
-        f"{route} → {', '.join(own) or ('no backend' if route in accepted else 'not accepted')}"
-        for route, own in routes.items()
-    ]
-    if lines[MAX_ROUTE_LINES:]:
-        lines[MAX_ROUTE_LINES - 1 :] = [f"+{len(lines) - MAX_ROUTE_LINES + 1} routes"]
-    ports = ",".join(dict.fromkeys(str(each.port) for each in table.listeners))
-    own = only(published(gateway), evidence.version) or published(gateway)
-    address = join_host_port(own[0], ports) if own else "pending"
-    return Service(name, f"Gateway {name_of(gateway)}", (address, *lines), ends, False, "Gateway")
+def _services(snapshot: Snapshot, view: View) -> list[Service]:
+    evidence = snapshot.evidence
+    # The origin has the EndpointSlices of both IP versions.
+    endpoints = endpoints_by_service(evidence.origin or evidence)
+    services = []
+    for service_key, per_version in _visible_objects("service", snapshot, view).items():
+        services.append(summarize_service(service_key, per_version, endpoints.get(service_key, {})))
+    for gateway_key, per_version in _visible_objects("gateway", snapshot, view).items():
+        services.append(summarize_gateway(gateway_key, per_version[0], evidence))
+    return sorted(services, key=lambda service: (service.is_system, service.key))

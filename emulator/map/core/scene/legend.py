@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.geometry import Box
@@ -12,30 +12,37 @@ from podwire.emulator.map.core.scene.tunnels import tunnel_kind
 if TYPE_CHECKING:
     from podwire.emulator.map.core.snapshot import Snapshot, View
 
+# The area of each sample, and the path data of the shapes in it.
+_VIEW_BOX: Final = "0 0 28 14"
+_LINE: Final = "M2 7H26"
+_HEXAGON: Final = "M1 7l5-6h16l5 6l-5 6H6z"
+_ARROW: Final = "M2 6h16V2l9 5l-9 5V8H2z"
+
 
 def legend(snapshot: Snapshot, view: View) -> list[tuple[Element, str]]:
     """Return a small ``svg`` element and its meaning for each shape of the visible layers."""
-    kind, line = tunnel_kind(snapshot.evidence), "M2 7H26"
+    kind = tunnel_kind(snapshot.evidence)
+    entries = []
 
-    def sample(style: str, *children: Element) -> Element:
-        shape = element("g", *children, class_=style or None)
-        return element("svg", shape, class_=f"scene {kind}", viewBox="0 0 28 14")
+    def add(meaning: str, *shapes: Element, style: str | None = None) -> None:
+        group = element("g", *shapes, class_=style)
+        entries.append((element("svg", group, class_=f"scene {kind}", viewBox=_VIEW_BOX), meaning))
 
-    pipe = "pipe direct" if kind == "direct" else "pipe thin"
-    entries = (
-        ("", sample("service", path("M1 7l5-6h16l5 6l-5 6H6z", "body")), "Service"),
-        ("", sample("pod good", rect(Box(1, 1, 26, 12), "body", 4), glyph("good", 8, 7)), "pod"),
-        (
-            "",
-            sample("good", rect(Box(5, 0, 18, 14), "count", 4), text("2", 14, 7, "middle")),
-            "pod count",
-        ),
-        ("wire", sample("", path(line, "rail")), "cable"),
-        ("tunnels", sample(pipe, path(line, "wall"), path(line, "bore")), "pod network"),
-        ("control", sample("", path(line, "session")), "control plane"),
-        ("traffic", sample("flow", path("M2 6h16V2l9 5l-9 5V8H2z", "head")), "traffic"),
-        ("", sample("mark", element("circle", cx=14, cy=7, r=7)), "finding"),
-    )
-    is_on_links = kind == "direct" and snapshot.evidence.topology.is_routed
-    layers = view.layers - {"tunnels"} if is_on_links else view.layers
-    return [(shape, name) for layer, shape, name in entries if not layer or layer in layers]
+    add("Service", path(_HEXAGON, "body"), style="service")
+    pod = rect(Box(x=1, y=1, w=26, h=12), "body", radius=4)
+    add("pod", pod, glyph("good", x=8, y=7), style="pod good")
+    counter = rect(Box(x=5, y=0, w=18, h=14), "count", radius=4)
+    add("pod count", counter, text("2", x=14, y=7, style="middle"), style="good")
+    if "wire" in view.layers:
+        add("cable", path(_LINE, "rail"))
+    # Without tunnels, the packets of a routed cluster follow its links, and no pipe is drawn.
+    follows_links = kind == "direct" and snapshot.evidence.topology.is_routed
+    if "tunnels" in view.layers and not follows_links:
+        style = "pipe direct" if kind == "direct" else "pipe thin"
+        add("pod network", path(_LINE, "wall"), path(_LINE, "bore"), style=style)
+    if "control" in view.layers:
+        add("control plane", path(_LINE, "session"))
+    if "traffic" in view.layers:
+        add("traffic", path(_ARROW, "head"), style="flow")
+    add("finding", element("circle", cx=14, cy=7, r=7), style="mark")
+    return entries

@@ -1,4 +1,4 @@
-"""Marks the subject of each finding with the finding's number."""
+"""Marks the subject of each finding with the number that the finding has in the panel."""
 
 from __future__ import annotations
 
@@ -7,43 +7,61 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.keys import finding_key
+from podwire.emulator.map.core.scene.places import MIN_CARD_HEIGHT
 from podwire.emulator.map.core.scene.shapes import text
-from podwire.emulator.map.core.scene.space import EDGE
+from podwire.emulator.map.core.scene.space import MARK_OVERLAP
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.map.core.scene.geometry import Point
+    from podwire.emulator.map.core.scene.places import Layout
     from podwire.emulator.map.core.snapshot import Snapshot
 
 # The last mark of a subject with more findings is a "+".
 MAX_MARKS: Final = 4
+_RADIUS: Final = 11
+# How far a mark may move from its subject to find room.
+_REACH: Final = 120
 
 
 def marks(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
-    """Yield the marks, at the top right corner of each subject."""
-    used: Counter[Point] = Counter()
-    for number, finding in enumerate(snapshot.findings, 1):
-        name = finding_key(finding)
-        place = layout.shown(name) or layout.card(finding.node)
-        if label := layout.space.named.get(name):
-            spot = label.right + 13, label.cy
-        elif box := layout.boxes.get(place):
-            spot = (box.right + 10, box.cy) if box.h < 40 else (box.right - 8, box.y - 7)
-        else:
-            spot = layout.width - 20, layout.lanes[-1].wire + 22
-        used[spot] += 1
-        free = used[spot] <= MAX_MARKS and layout.space.reserve((22, 22), [spot], 120, EDGE)
-        if not free:
+    """Yield a numbered disc for each finding that there is room for."""
+    marks_at: Counter[Point] = Counter()
+    for number, finding in enumerate(snapshot.findings, start=1):
+        spot = _preferred_spot(finding, layout)
+        marks_at[spot] += 1
+        if marks_at[spot] > MAX_MARKS:
             continue
-        x, y = free.cx, free.cy
+        size = (2 * _RADIUS, 2 * _RADIUS)
+        box = layout.space.reserve(size, [spot], reach=_REACH, overlap=MARK_OVERLAP)
+        if box is None:
+            continue
+        caption = "+" if marks_at[spot] == MAX_MARKS else str(number)
         yield element(
             "g",
             element("title", f"{number}. {finding.cause}"),
-            element("circle", cx=x, cy=y, r=11),
-            text(str(number) if used[spot] < MAX_MARKS else "+", x, y, "middle strong"),
+            element("circle", cx=box.cx, cy=box.cy, r=_RADIUS),
+            text(caption, box.cx, box.cy, style="middle strong"),
             class_="mark",
             data_finding=finding.kind,
-            data_subject=name,
+            data_subject=finding_key(finding),
         )
+
+
+def _preferred_spot(finding: Finding, layout: Layout) -> Point:
+    """Return the center of a finding's mark if nothing is in its way."""
+    subject = finding_key(finding)
+    if label := layout.space.link_labels.get(subject):
+        # To the right of the link's label.
+        return label.right + _RADIUS + 2, label.cy
+    box = layout.boxes.get(layout.shown(subject) or layout.card(finding.node))
+    if box is None:
+        # The subject is not on the map: in the picture's bottom right corner.
+        return layout.width - 20, layout.lanes[-1].wire + 22
+    if box.h < MIN_CARD_HEIGHT:
+        # To the right of a box that has a single line.
+        return box.right + 10, box.cy
+    # On the top right corner.
+    return box.right - 8, box.y - 7

@@ -17,17 +17,20 @@ def _escaped(text: str) -> str:
 
 
 def markup(node: Element | str) -> str:
-    """Return XML, which is also valid inside HTML."""
+    """Return an element or a text as XML, which is also valid inside HTML."""
     if isinstance(node, str):
         return _escaped(node)
-    attributes = "".join(f' {name}="{_escaped(value)}"' for name, value in node.attributes.items())
-    return f"<{node.tag}{attributes}>{''.join(map(markup, node.children))}</{node.tag}>"
+    attributes = ""
+    for name, value in node.attributes.items():
+        attributes += f' {name}="{_escaped(value)}"'
+    content = "".join(map(markup, node.children))
+    return f"<{node.tag}{attributes}>{content}</{node.tag}>"
 
 
 def svg_file(scene: Element, css: str) -> str:
     """Return a self-contained SVG file of an ``svg`` element, with its styles and a background."""
     x, y, width, height = scene.attributes["viewBox"].split()
-    size = {"xmlns": "http://www.w3.org/2000/svg", "width": width, "height": height}
+    of_a_file = {"xmlns": "http://www.w3.org/2000/svg", "width": width, "height": height}
     backdrop = element("rect", x=x, y=y, width=width, height=height, class_="backdrop")
     children = (element("style", css), backdrop, *scene.children)
-    return markup(Element(scene.tag, scene.attributes | size, children)) + "\n"
+    return markup(Element(scene.tag, scene.attributes | of_a_file, children)) + "\n"

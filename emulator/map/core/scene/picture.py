@@ -1,4 +1,9 @@
-"""Puts the layers of the picture together, and highlights the selection."""
+"""Draws the layers of the picture, stacks them, and highlights the selection.
+
+Two different orders matter here.  Lines and labels take room from the layout as they are drawn, so
+they are drawn in the order of their importance: a fault gets the shortest line and the best place
+for its label.  They are then stacked in the order of visibility, with labels above all lines.
+"""
 
 from __future__ import annotations
 
@@ -7,171 +12,213 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import traffic, tunnels, wire
-from podwire.emulator.map.core.scene.arrangement import HEIGHT, WIDTH, flat_layout
+from podwire.emulator.map.core.scene.arrangement import flat_layout
 from podwire.emulator.map.core.scene.cards import cards, strip
 from podwire.emulator.map.core.scene.control import control
 from podwire.emulator.map.core.scene.detours import lay_detours
-from podwire.emulator.map.core.scene.fabric import links
 from podwire.emulator.map.core.scene.fabric.arrangement import fabric_layout
+from podwire.emulator.map.core.scene.fabric.links import links
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.fabric.sessions import sessions as fabric_sessions
-from podwire.emulator.map.core.scene.geometry import rounded
 from podwire.emulator.map.core.scene.marks import marks
-from podwire.emulator.map.core.scene.shapes import path
+from podwire.emulator.map.core.scene.places import HEIGHT, WIDTH
+from podwire.emulator.map.core.scene.space import Drawing
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.map.core.scene.arrangement import Layout
-    from podwire.emulator.map.core.scene.space import Drawn
+    from podwire.emulator.map.core.scene.places import Layout
     from podwire.emulator.map.core.snapshot import Snapshot, View
 
 # The place in an overlay where the picture's labels are repeated, above the overlay's lines.
 LABELS: Final = element("g", class_="labels", aria_hidden="true")
+_LABEL_STYLES: Final = frozenset(("pill", "mark", "broken"))
+# A selection never dims elements with these styles.
+_ALWAYS_BRIGHT: Final = frozenset(("segment", "link", "bad"))
 
 
 def layout(snapshot: Snapshot, view: View) -> Layout:
     """Place the machines, pods and Services of a snapshot."""
-    place = fabric_layout if snapshot.evidence.topology.is_routed else flat_layout
-    return place(snapshot, view)
+    if snapshot.evidence.topology.is_routed:
+        return fabric_layout(snapshot, view)
+    return flat_layout(snapshot, view)
 
 
 def draw(
     snapshot: Snapshot, view: View, overlay: Callable[[Layout], Element | None] | None = None
 ) -> Element:
     """Return the ``svg`` element of a snapshot, with the result of ``overlay`` on top."""
-    evidence, places = snapshot.evidence, layout(snapshot, view)
-    # A probe takes the place of the selection: it dims only the flows, and hides rates.
-    snapshot = replace(snapshot, loads=(), nic_loads=()) if overlay else snapshot
-    chosen = {"probe"} if overlay else _chosen(places, view.selected)
-    near = set() if overlay else _neighbors(snapshot, places, chosen)
+    places = layout(snapshot, view)
+    if overlay is None:
+        chosen = _chosen_keys(places, view.selected)
+        layers = _layers(snapshot, view, places, chosen, _bright_keys(snapshot, places, chosen))
+    else:
+        # A probe takes the place of the selection.  As no flow has its key, it dims all flows, but
+        # no card.  It also hides the rates of NICs.
+        snapshot = replace(snapshot, loads=(), nic_loads=())
+        layers = _layers(snapshot, view, places, chosen={"probe"}, bright=set())
+        if on_top := overlay(places):
+            layers.append(_with_labels(on_top, tuple(_labels(layers))))
 
-    def group(layer: str, children: Iterable[Element | None]) -> Element:
-        """Keep the group of a hidden layer, so that the page's elements stay in their places."""
-        shown = children if not layer or layer in view.layers else ()
-        lit = (_highlight(each, view.selected, near) for each in shown if each)
-        return element("g", *lit, data_layer=layer or None)
-
-    # All lines are laid before the labels; of both, the more important ones choose first.
-    faults = wire.fault_lines(places) if "wire" in view.layers else {}
-    detours = lay_detours(evidence, places, view.selected) if "tunnels" in view.layers else []
-    arrows = traffic.lay_arrows(snapshot.flows if "traffic" in view.layers else (), places, chosen)
-    endpoints = group("", traffic.endpoints(places, chosen, arrows))
-    fault_labels = group("wire", wire.faults(places, faults))
-    tunnel_faults = group("tunnels", tunnels.faults(evidence, places))
-    lines, link_labels = links.links(snapshot, places) if "wire" in view.layers else ([], [])
-    numbers = group("", marks(snapshot, places))
-    detour_labels = [each.label(places.space) for each in detours]
-    sessions, session_labels = _control(evidence, places) if "control" in view.layers else ([], [])
-    pipes = [*tunnels.tunnels(evidence, places)] if "tunnels" in view.layers else []
-    flows, flow_labels = traffic.flows(arrows, places, chosen)
-    layers = (
-        group("", wire.areas(places)),
-        group("wire", (*wire.cables(snapshot, places), *lines)),
-        group("", wire.selected_link(places, view.selected)),
-        group("control", sessions),
-        group("tunnels", pipes[:1]),
-        group("", wire.segment(snapshot, places)),
-        group("", cards(evidence, places, view.opened)),
-        endpoints,
-        group("traffic", flows),
-        group("", strip(places)),
-        group("wire", (path(rounded(line), f"fault {e.tone}") for e, line in faults.values())),
-        group("tunnels", (*(each.lines for each in detours), *pipes[1:], *detour_labels)),
-        group("traffic", flow_labels),
-        group("wire", link_labels),
-        group("wire", wire.loads(snapshot, places)),
-        group("control", session_labels),
-        fault_labels,
-        tunnel_faults,
-        numbers,
-    )
-    above = overlay(places) if overlay else None
-    is_large = places.width > WIDTH or places.height > HEIGHT
-    size = " fabric" * isinstance(places, FabricLayout) + " oversized" * is_large
+    style = f"scene {tunnels.tunnel_kind(snapshot.evidence)}"
+    if isinstance(places, FabricLayout):
+        style += " fabric"
+    # Without a size, the picture scales to the window.
+    width = height = None
+    if places.width > WIDTH or places.height > HEIGHT:
+        style += " oversized"
+        width, height = places.width, places.height
     return element(
         "svg",
         *layers,
-        _with_labels(above, tuple(_labels(layers))) if above else None,
-        class_=f"scene {tunnels.tunnel_kind(evidence)}{size}",
-        width=places.width if is_large else None,
-        height=places.height if is_large else None,
+        class_=style,
+        width=width,
+        height=height,
         viewBox=f"0 0 {places.width} {places.height}",
         role="group",
         aria_label="Map of the cluster",
     )
 
 
-def _control(evidence: Evidence, places: Layout) -> tuple[Drawn, Drawn]:
+def _layers(
+    snapshot: Snapshot, view: View, places: Layout, chosen: set[str], bright: set[str]
+) -> list[Element]:
+    """Return the groups of the picture from the bottom to the top."""
+    evidence = snapshot.evidence
+
+    def group(children: Iterable[Element | None], layer: str | None = None) -> Element:
+        # The group of a hidden layer stays, so that the page's elements keep their positions.  Its
+        # children are not drawn, so they take no room.
+        drawn = []
+        if layer is None or layer in view.layers:
+            drawn = [_highlight(child, view.selected, bright) for child in children if child]
+        return element("g", *drawn, data_layer=layer)
+
+    # First the lines, starting with the most important ones.
+    fault_lines = wire.lay_fault_lines(places) if "wire" in view.layers else []
+    detours = lay_detours(evidence, places, view.selected) if "tunnels" in view.layers else []
+    arrows = traffic.lay_arrows(snapshot.flows, places, chosen) if "traffic" in view.layers else []
+    endpoints = group(traffic.endpoints(places, chosen, arrows))
+
+    # Then everything that has labels, again starting with the most important ones.
+    link_faults = group(wire.fault_labels(places, fault_lines), "wire")
+    tunnel_faults = group(tunnels.faults(evidence, places), "tunnels")
+    routed_links = Drawing()
+    if "wire" in view.layers and isinstance(places, FabricLayout):
+        routed_links = links(snapshot, places)
+    finding_numbers = group(marks(snapshot, places))
+    detour_labels = [detour.label(places.space) for detour in detours]
+    sessions = _sessions(evidence, places) if "control" in view.layers else Drawing()
+    pipes = tunnels.tunnels(evidence, places) if "tunnels" in view.layers else Drawing()
+    flows = traffic.flows(arrows, places, chosen)
+
+    detour_lines = [detour.lines for detour in detours]
+    return [
+        group(wire.areas(places)),
+        group([*wire.cables(snapshot, places), *routed_links.lines], "wire"),
+        group(wire.selected_link(places, view.selected)),
+        group(sessions.lines, "control"),
+        group(pipes.lines, "tunnels"),
+        group(wire.segment(snapshot, places)),
+        group(cards(evidence, places, view.opened)),
+        endpoints,
+        group(flows.lines, "traffic"),
+        group(strip(places)),
+        group([line.draw() for line in fault_lines], "wire"),
+        group([*detour_lines, *pipes.labels, *detour_labels], "tunnels"),
+        group(flows.labels, "traffic"),
+        group(routed_links.labels, "wire"),
+        group(wire.loads(snapshot, places), "wire"),
+        group(sessions.labels, "control"),
+        link_faults,
+        tunnel_faults,
+        finding_numbers,
+    ]
+
+
+def _sessions(evidence: Evidence, places: Layout) -> Drawing:
     if isinstance(places, FabricLayout):
         return fabric_sessions(evidence, places)
     return control(evidence, places)
 
 
-def _labels(drawn: Iterable[Element | str]) -> Iterator[Element]:
-    """Yield copies of the labels that lie on wires and tunnels."""
-    for each in drawn:
-        if isinstance(each, str):
+def _labels(nodes: Iterable[Element | str]) -> Iterator[Element]:
+    """Yield the labels and marks among elements and their descendants."""
+    for node in nodes:
+        if isinstance(node, str):
             continue
-        styles = each.attributes.get("class", "").split()
-        if not {"pill", "mark", "broken"}.isdisjoint(styles):
-            yield each
+        styles = node.attributes.get("class", "").split()
+        if not _LABEL_STYLES.isdisjoint(styles):
+            yield node
         elif "segment" in styles:
-            yield element("g", each.children[-1], class_="wire-label")
+            caption = node.children[-1]
+            yield element("g", caption, class_="wire-label")
         else:
-            yield from _labels(each.children)
+            yield from _labels(node.children)
 
 
-def _with_labels(drawn: Element | str, labels: tuple[Element, ...]) -> Element | str:
-    """Put the labels into an overlay, wherever it has ``LABELS``."""
-    if isinstance(drawn, str):
-        return drawn
-    if drawn == LABELS:
-        return drawn._replace(children=labels)
-    return drawn._replace(children=tuple(_with_labels(each, labels) for each in drawn.children))
+def _with_labels(overlay: Element, labels: tuple[Element, ...]) -> Element:
+    """Return an overlay with the labels in each place where it has ``LABELS``."""
+    if overlay == LABELS:
+        return overlay._replace(children=labels)
+    children: list[Element | str] = []
+    for child in overlay.children:
+        if isinstance(child, str):
+            children.append(child)
+        else:
+            children.append(_with_labels(child, labels))
+    return overlay._replace(children=tuple(children))
 
 
-def _chosen(places: Layout, selected: str) -> set[str]:
+def _chosen_keys(places: Layout, selected: str) -> set[str]:
     """Return the keys that a selection includes; none if it dims nothing."""
     kind, _, name = selected.partition("/")
     if kind == "link":
-        return {key("machine", each) for each in name.split("/")}
+        return {key("machine", end) for end in name.split("/")}
     if kind not in ("machine", "pod", "service", "gateway") or not places.shown(selected):
         return set()
-    pods = places.inventory.pods_on.get(name, ()) if kind == "machine" else ()
-    return {selected, *(each.key for each in pods)}
+    chosen = {selected}
+    if kind == "machine":
+        chosen |= {pod.key for pod in places.inventory.pods_on.get(name, ())}
+    return chosen
 
 
-def _neighbors(snapshot: Snapshot, places: Layout, own: set[str]) -> set[str]:
-    """Return the keys that stay bright: the selection's, and those that are connected to them."""
-    inventory, near = places.inventory, set(own)
-    machines = {each.removeprefix("machine/") for each in own}
+def _bright_keys(snapshot: Snapshot, places: Layout, chosen: set[str]) -> set[str]:
+    """Return the keys that stay bright: the chosen ones, and those that are connected to them."""
+    inventory = places.inventory
+    bright = set(chosen)
     for service in inventory.services.values():
-        if service.key in own:
-            near.update(service.endpoints)
-        elif not own.isdisjoint(service.endpoints):
-            near.add(service.key)
+        if service.key in chosen:
+            bright.update(service.endpoints)
+        elif not chosen.isdisjoint(service.endpoints):
+            bright.add(service.key)
+    chosen_machines = {name.removeprefix("machine/") for name in chosen}
     for fault in inventory.link_faults:
-        for side, other in ((fault.near, fault.far), (fault.far, fault.near)):
-            if len(other) == 1 and machines & side:
-                near.add(key("machine", min(other)))
+        for own_side, other_side in ((fault.near, fault.far), (fault.far, fault.near)):
+            if len(other_side) == 1 and chosen_machines & own_side:
+                (peer,) = other_side
+                bright.add(key("machine", peer))
     for flow in snapshot.flows:
-        if not own.isdisjoint(flow[:3]):
-            near.update((flow.client, flow.server, flow.service))
-    near |= {places.card(inventory.pods[each].machine) for each in near if each in inventory.pods}
-    return near | {places.shown(each) for each in near}
+        if not chosen.isdisjoint(flow.involved_keys):
+            bright.update(flow.involved_keys)
+    # A bright pod's card stays bright too, and so does whatever counts a key without a box.
+    for pod_key in bright & inventory.pods.keys():
+        bright.add(places.card(inventory.pods[pod_key].machine))
+    return bright | set(map(places.shown, bright))
 
 
-def _highlight(drawn: Element, selected: str, near: set[str]) -> Element:
-    name = drawn.attributes.get("data-key")
-    if name is None:
+def _highlight(drawn: Element, selected: str, bright: set[str]) -> Element:
+    """Mark a selectable element as selected or dimmed; without ``bright`` keys, none is dimmed."""
+    own_key = drawn.attributes.get("data-key")
+    if own_key is None:
         return drawn
     style = drawn.attributes["class"]
-    if name == selected:
+    pressed = "false"
+    if own_key == selected:
         style += " selected"
-    elif near and name not in near and {"segment", "link", "bad"}.isdisjoint(style.split()):
+        pressed = "true"
+    elif bright and own_key not in bright and _ALWAYS_BRIGHT.isdisjoint(style.split()):
         style += " dim"
-    pressed = str(name == selected).lower()
     return drawn._replace(attributes={**drawn.attributes, "class": style, "aria-pressed": pressed})

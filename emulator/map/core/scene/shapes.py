@@ -1,4 +1,7 @@
-"""The small elements from which the picture is made."""
+"""The small elements from which the picture is made.
+
+A ``style`` is a string of class names from map.css.  A ``tone`` is one of ``states.TONES``.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +9,22 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
-from podwire.emulator.map.core.scene.geometry import Box, fit
+from podwire.emulator.map.core.scene.typography import LARGE_SIZE, MEDIUM_SIZE, NORMAL_SIZE, fit
 
 if TYPE_CHECKING:
-    from podwire.emulator.map.core.scene.geometry import Point
+    from podwire.emulator.map.core.scene.geometry import Box, Point
 
-_FONT_SIZES: Final = {"large": 16, "medium": 14}
-# Each tone has its own shape: a disc, a triangle, a cross and a ring.
+BREAK_MARK_SIZE: Final = 17
+# The distance from the middle of a line of text down to its baseline, as a share of the font size.
+_BASELINE_SHARE: Final = 0.35
+# The width of a pill that its text leaves free.
+_PILL_PADDING: Final = 15
+_ARROWHEAD_LENGTH: Final = 10
+_ARROWHEAD_WIDTH: Final = 12
+# An arrowhead reaches this far beyond its line, whose blunt end it covers.
+_ARROWHEAD_OVERHANG: Final = 2
+# Each tone has its own shape, for readers who cannot tell the colors apart: a disc, a triangle, a
+# cross and a ring.
 _GLYPHS: Final = {
     "good": "m-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0",
     "busy": "m0-5l5.5 9.5h-11z",
@@ -27,16 +39,23 @@ def rect(box: Box, style: str, radius: float = 6) -> Element:
 
 
 def path(data: str, style: str) -> Element:
-    """Return a path."""
+    """Return the element that draws SVG path data."""
     return element("path", d=data, class_=style)
 
 
 def text(content: str, x: float, y: float, style: str = "", width: float = 900) -> Element:
-    """Return a line of text, centered vertically on ``y`` and shortened to ``width``."""
-    words = style.split()
-    size = next((size for word, size in _FONT_SIZES.items() if word in words), 12)
-    short = fit(content, width, size, bold="strong" in words)
-    return element("text", short, x=x, y=y + size * 0.35, class_=style or None)
+    """Return a line of text, centered vertically on ``y`` and shortened to ``width``.
+
+    The text starts at ``x``, unless its style has "middle" or "end".
+    """
+    classes = style.split()
+    size = NORMAL_SIZE
+    if "large" in classes:
+        size = LARGE_SIZE
+    elif "medium" in classes:
+        size = MEDIUM_SIZE
+    short = fit(content, width, size, bold="strong" in classes)
+    return element("text", short, x=x, y=y + size * _BASELINE_SHARE, class_=style or None)
 
 
 def glyph(tone: str, x: float, y: float) -> Element:
@@ -45,28 +64,35 @@ def glyph(tone: str, x: float, y: float) -> Element:
 
 
 def pill(content: str, box: Box, style: str) -> Element:
-    """Return a label that covers the line on which it lies."""
-    label = text(content, box.cx, box.cy, "middle", box.w - 15)
-    return element("g", rect(box, "", 10), label, class_=f"pill {style}")
+    """Return a label with a background, which covers the line on which it lies."""
+    label = text(content, box.cx, box.cy, style="middle", width=box.w - _PILL_PADDING)
+    return element("g", rect(box, style="", radius=10), label, class_=f"pill {style}")
 
 
 def arrowhead(before: Point, tip: Point) -> Element:
     """Return the head of an arrow whose last part runs from ``before`` to ``tip``."""
     length = math.dist(before, tip) or 1
-    dx, dy = (tip[0] - before[0]) / length, (tip[1] - before[1]) / length
-    x, y = tip[0] + dx * 2, tip[1] + dy * 2
-    back = f"l{-10 * dx - 6 * dy:.1f} {-10 * dy + 6 * dx:.1f}l{12 * dy:.1f} {-12 * dx:.1f}"
-    return path(f"M{x:.1f} {y:.1f}{back}z", "head")
+    # (dx, dy) is the arrow's direction, and (dy, -dx) is perpendicular to it.
+    dx = (tip[0] - before[0]) / length
+    dy = (tip[1] - before[1]) / length
+    x = tip[0] + dx * _ARROWHEAD_OVERHANG
+    y = tip[1] + dy * _ARROWHEAD_OVERHANG
+    back, half_width = -_ARROWHEAD_LENGTH, _ARROWHEAD_WIDTH / 2
+    to_corner = f"l{back * dx - half_width * dy:.1f} {back * dy + half_width * dx:.1f}"
+    across_base = f"l{_ARROWHEAD_WIDTH * dy:.1f} {-_ARROWHEAD_WIDTH * dx:.1f}"
+    return path(f"M{x:.1f} {y:.1f}{to_corner}{across_base}z", "head")
 
 
 def break_mark(center: Point, tone: str = "bad") -> Element:
     """Return the mark of a connection that is broken or impaired."""
     x, y = center
-    disc = element("circle", cx=x, cy=y, r=8.5, class_=f"break {tone}")
+    disc = element("circle", cx=x, cy=y, r=BREAK_MARK_SIZE / 2, class_=f"break {tone}")
     return element("g", disc, glyph(tone, x, y), class_="broken")
 
 
-def selectable(key: str, label: str, style: str, *children: Element | None, **data: str) -> Element:
+def selectable(
+    *children: Element | None, key: str, label: str, style: str, **attributes: str
+) -> Element:
     """Return a group that can be focused and selected; ``label`` is also its tooltip."""
     return element(
         "g",
@@ -77,5 +103,5 @@ def selectable(key: str, label: str, style: str, *children: Element | None, **da
         tabindex="0",
         role="button",
         aria_label=label,
-        **data,
+        **attributes,
     )

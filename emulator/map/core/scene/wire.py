@@ -1,142 +1,214 @@
-"""Draws the physical network: the segment, zones, cables, their load and their faults."""
+"""Draws the physical network: the segment, areas, cables, their load and their faults.
+
+All machines of a flat cluster share one segment, so there is no cable between two of them that
+could show a fault.  A fault between two cards gets a separate line with a label.  A fault between
+sets of machines, such as a partition, gets a mark on the cables of its smaller side.
+
+``fabric.links`` draws the links of a routed cluster; its management network is drawn here.
+"""
 
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.map.core.scene.arrangement import RIGHT, WIRE_SPINE
-from podwire.emulator.map.core.scene.geometry import rounded, width_of
-from podwire.emulator.map.core.scene.inventory import DOWN, views_of
-from podwire.emulator.map.core.scene.shapes import (
-    path,
-    rect,
-    selectable,
-    text,
-)
+from podwire.emulator.map.core.scene.geometry import rounded, vertical
+from podwire.emulator.map.core.scene.inventory import per_ip_version
+from podwire.emulator.map.core.scene.places import RIGHT, SEGMENT_ENDS_WIDTH, WIRE_SPINE
+from podwire.emulator.map.core.scene.shapes import path, rect, selectable, text
 from podwire.emulator.map.core.scene.space import spots_on
-from podwire.emulator.map.core.scene.traffic import byte_rate, two_digits
+from podwire.emulator.map.core.scene.typography import width_of
 from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.map.core.wording import byte_rate, two_digits
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Sequence
 
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.map.core.element import Element
-    from podwire.emulator.map.core.scene.arrangement import Layout
     from podwire.emulator.map.core.scene.geometry import Point
-    from podwire.emulator.map.core.scene.inventory import LinkFault
+    from podwire.emulator.map.core.scene.places import Layout
+    from podwire.emulator.map.core.scene.space import Space
+    from podwire.emulator.map.core.scene.states import FaultBetween
     from podwire.emulator.map.core.snapshot import Snapshot
 
 # With more faulty links than this, they are marked on cables.
 MAX_FAULT_LINES: Final = 6
-# A NIC with less load, in bytes per second, looks idle.
-BUSY: Final = 1000
+# A NIC with less load looks idle.
+BUSY_BYTES_PER_S: Final = 1000
+# The label of a load ends this far to the left of its cable.  Its middle is above the segment, or
+# in a routed cluster below the card.
+_LOAD_GAP: Final = 12
+_LOAD_ABOVE_SEGMENT: Final = 22
+_LOAD_BELOW_CARD: Final = 12
+# The distance of a cable's mark from its card.
+_MARK_BELOW_CARD: Final = 11
+_MARK_ABOVE_SERVER: Final = 9
+
+
+class FaultLine(NamedTuple):
+    """The line of a fault between two machines; ``key`` is that of their link."""
+
+    key: str
+    fault: FaultBetween
+    corners: list[Point]
+
+    def draw(self) -> Element:
+        """Return the line without its label."""
+        return path(rounded(self.corners), f"fault {self.fault.tone}")
 
 
 def areas(layout: Layout) -> Iterator[Element]:
-    """Yield the backgrounds of zones, racks and subnets."""
+    """Yield the backgrounds of zones, racks and subnets, with captions in their top left corner."""
     for style, caption, box in layout.outlines:
-        yield rect(box, style, 10)
-        yield text(caption, box.x + 7, box.y + 11, "faint strong", box.w - 10)
+        yield rect(box, style, radius=10)
+        yield text(caption, box.x + 7, box.y + 11, style="faint strong", width=box.w - 10)
 
 
 def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
-    """Yield the cable of each card, and the rails of the upper rows."""
-    last = layout.lanes[-1].wire
+    """Yield the rails that lead from the upper rows to the segment, and the cable of each card."""
+    segment_y = layout.lanes[-1].wire
     for lanes in layout.lanes[:-1]:
-        corners = [(RIGHT, lanes.wire), (WIRE_SPINE, lanes.wire), (WIRE_SPINE, last)]
+        corners = [(RIGHT, lanes.wire), (WIRE_SPINE, lanes.wire), (WIRE_SPINE, segment_y)]
         yield path(rounded(corners), "rail")
-    busy = {layout.card(each.machine) for each in snapshot.loads if each.bytes_per_s >= BUSY}
-    for card in layout.servers if snapshot.evidence.topology.is_routed else layout.cards:
-        x, y = layout.port(card, "nic")
-        machine = snapshot.evidence.topology.by_name.get(card.removeprefix("machine/"))
+    busy_cards = set()
+    for load in snapshot.loads:
+        if load.bytes_per_s >= BUSY_BYTES_PER_S:
+            busy_cards.add(layout.card(load.machine))
+    topology = snapshot.evidence.topology
+    cards = layout.servers if topology.is_routed else layout.cards
+    for card in cards:
+        # A group has neither a machine nor a state.
+        name = card.removeprefix("machine/")
+        machine, state = topology.by_name.get(name), layout.inventory.states.get(name)
         if machine and machine.runs_on:
+            # It is only a process on another machine, and has no NIC.
             continue
-        state = layout.inventory.states.get(card.removeprefix("machine/"))
-        style = " loaded" if card in busy else ""
-        if state and state.name in DOWN:
-            style = " off"
-        yield path(f"M{x:.1f} {y:.1f}V{layout.lanes_of(card).wire:.1f}", f"cable{style}")
+        if state and state.is_down:
+            style = "cable off"
+        elif card in busy_cards:
+            style = "cable loaded"
+        else:
+            style = "cable"
+        yield path(vertical(layout.port(card, "nic"), layout.lanes_of(card).wire), style)
 
 
 def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
-    """Yield the bar on which the machines stand."""
-    topology = snapshot.evidence.topology
-    for first in topology.segments[:1]:
-        name = key("segment", first.name)
-        box = layout.boxes[name]
-        views = views_of(snapshot.evidence)
-        prefixes = (str(each) for view in views for each in view.topology.segments[0].prefixes)
+    """Yield the bar of the cluster's first segment, to which the cables lead."""
+    segments = snapshot.evidence.topology.segments
+    if not segments:
+        return
+    segment_key = key("segment", segments[0].name)
+    box = layout.boxes[segment_key]
+    label = _segment_label(snapshot.evidence)
+    caption = text(label, box.cx, box.cy, style="middle strong", width=box.w - SEGMENT_ENDS_WIDTH)
+    bar = rect(box, "body", radius=10)
+    yield selectable(bar, caption, key=segment_key, label=label, style="segment")
+
+
+def _segment_label(evidence: Evidence) -> str:
+    topology = evidence.topology
+    if topology.is_routed:
+        prefix = topology.segments[0].prefixes[0]
+        label = f"Management network · {prefix} · connected to every machine"
+    else:
+        prefixes: list[str] = []
+        for of_version in per_ip_version(evidence):
+            prefixes += map(str, of_version.topology.segments[0].prefixes)
         label = f"Ethernet · {', '.join(dict.fromkeys(prefixes))}"
-        if topology.is_routed:
-            label = f"Management network · {first.prefixes[0]} · connected to every machine"
-        for link in topology.links:
-            label += f" · {link.delay_s * 1000:g} ms between zones"
-        caption = text(label, box.cx, box.cy, "middle strong", box.w - 232)
-        yield selectable(name, label, "segment", rect(box, "body", 10), caption)
+    for link in topology.links:
+        label += f" · {link.delay_s * 1000:g} ms between zones"
+    return label
 
 
 def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element | None]:
-    """Yield the rates of the NICs, where there is room for them."""
+    """Yield the rates of the NICs that are busy or drop packets, if there is only one row."""
     if not layout.is_detailed:
         return
+    lanes = layout.lanes[0]
+    if snapshot.evidence.topology.is_routed:
+        y = lanes.bottom + _LOAD_BELOW_CARD
+    else:
+        y = lanes.wire - _LOAD_ABOVE_SEGMENT
     for load in snapshot.loads:
         card = layout.card(load.machine)
-        if card in layout.lanes[0].row.keys and (load.bytes_per_s >= BUSY or load.drops_per_s):
-            x, y = layout.port(card, "nic")[0], layout.lanes[0].wire - 22
-            if snapshot.evidence.topology.is_routed:
-                y = layout.lanes[0].bottom + 12
-            drops = f" · {two_digits(load.drops_per_s)} drops/s" if load.drops_per_s else ""
-            label = byte_rate(load.bytes_per_s) + drops
-            spot = x - width_of(label) / 2 - 12, y
-            yield layout.space.pill(label, [spot], "plain bad" if drops else "plain")
-
-
-def fault_lines(layout: Layout) -> dict[str, tuple[LinkFault, list[Point]]]:
-    """Lay a line for each fault between two cards; return it with its corners, by its key."""
-    found = {}
-    for fault in layout.distant_faults:
-        names = sorted(fault.near | fault.far)
-        if len(names) == 2 and len(ends := sorted({*map(layout.card, names)})) == 2:
-            found[key("link", "/".join(names))] = fault, ends
-    few = found.items() if len(found) <= MAX_FAULT_LINES else ()
-    sides = "b" if layout.is_detailed else "tb"
-    lines = {name: (fault, layout.connect(ends[0], ends[1], sides)) for name, (fault, ends) in few}
-    return {name: line for name, line in lines.items() if line[1]}
-
-
-def faults(
-    layout: Layout, lines: Mapping[str, tuple[LinkFault, list[Point]]]
-) -> Iterator[Element | None]:
-    """Yield the labels of the ``fault_lines``, and a mark on a cable for each other fault."""
-    for name, (fault, corners) in lines.items():
-        one, other = min(fault.near), min(fault.far)
-        short = "✕ cut" if fault.is_cut else fault.effect
-        full, label = f"{one} – {other} {fault.effect}", None
-        # A label does not hide most of its line.
-        is_long = math.dist(corners[0], corners[-1]) > 2 * width_of(full)
-        for content in (full, short) if is_long else (short,):
-            label = label or layout.space.pill(content, spots_on(corners), fault.tone, name=name)
-        title = f"The link between {one} and {other} {fault.effect}"
-        yield selectable(
-            name, title, "link", label or layout.space.break_mark(corners[0], fault.tone)
+        is_notable = load.bytes_per_s >= BUSY_BYTES_PER_S or load.drops_per_s
+        if not is_notable or card not in lanes.row.keys:
+            continue
+        label, style = byte_rate(load.bytes_per_s), "plain"
+        if load.drops_per_s:
+            label += f" · {two_digits(load.drops_per_s)} drops/s"
+            style += " bad"
+        cable_x, _ = layout.port(card, "nic")
+        yield layout.space.pill(
+            label, [(cable_x - width_of(label) / 2 - _LOAD_GAP, y)], style=style
         )
-    drawn = {fault for fault, _ in lines.values()}
-    # The tone of each marked machine; later entries are worse, and replace earlier ones.
-    marked: dict[str, str] = {}
-    for fault in sorted(layout.distant_faults, key=lambda each: each.is_cut):
-        if fault not in drawn:
-            marked |= dict.fromkeys(fault.near, fault.tone)
+
+
+def lay_fault_lines(layout: Layout) -> list[FaultLine]:
+    """Lay a line for each fault between two machines on different cards, unless there are many."""
+    # Each fault with its two cards, by the key of its link.
+    by_link: dict[str, tuple[FaultBetween, list[str]]] = {}
+    for fault in layout.distant_faults:
+        machines = sorted(fault.near | fault.far)
+        if len(machines) != 2:
+            continue
+        cards = sorted(set(map(layout.card, machines)))
+        if len(cards) == 2:
+            by_link[key("link", "/".join(machines))] = fault, cards
+    if len(by_link) > MAX_FAULT_LINES:
+        return []
+    sides = "b" if layout.is_detailed else "tb"
+    lines = []
+    for link_key, (fault, (one, other)) in by_link.items():
+        if corners := layout.connect(one, other, sides):
+            lines.append(FaultLine(link_key, fault, corners))
+    return lines
+
+
+def fault_labels(layout: Layout, lines: Sequence[FaultLine]) -> Iterator[Element | None]:
+    """Yield the labels of the faults that have lines, and a mark on a cable for each other one."""
+    for line in lines:
+        yield _fault_label(line, layout.space)
+    with_line = {line.fault for line in lines}
+    # The tone of each marked machine.  Later entries are worse, and replace earlier ones.
+    machine_tones: dict[str, str] = {}
+    for fault in sorted(layout.distant_faults, key=lambda fault: fault.is_cut):
+        if fault not in with_line:
+            machine_tones |= dict.fromkeys(fault.near, fault.tone)
     for name, state in layout.inventory.states.items():
         if state.name == "nic-down":
-            marked[name] = "bad"
-    for card, tone in sorted({layout.card(name): tone for name, tone in marked.items()}.items()):
+            machine_tones[name] = "bad"
+    card_tones = {layout.card(name): tone for name, tone in machine_tones.items()}
+    for card, tone in sorted(card_tones.items()):
         x, y = layout.port(card, "nic")
-        yield layout.space.break_mark((x, y + (-9 if card in layout.servers else 11)), tone)
+        offset = -_MARK_ABOVE_SERVER if card in layout.servers else _MARK_BELOW_CARD
+        yield layout.space.break_mark((x, y + offset), tone)
+
+
+def _fault_label(line: FaultLine, space: Space) -> Element:
+    """Return what selects a faulty link: the longest label that has room, or else a mark."""
+    fault, corners = line.fault, line.corners
+    (one,), (other,) = fault.near, fault.far
+    full_text = f"{one} – {other} {fault.effect}"
+    spots = spots_on(corners)
+    label = None
+    # A label must not hide most of its line.
+    if math.dist(corners[0], corners[-1]) > 2 * width_of(full_text):
+        label = space.pill(full_text, spots, style=fault.tone, link=line.key)
+    if label is None:
+        label = space.pill(fault.short_label, spots, style=fault.tone, link=line.key)
+    if label is None:
+        label = space.break_mark(corners[0], fault.tone)
+    title = f"The link between {one} and {other} {fault.effect}"
+    return selectable(label, key=line.key, label=title, style="link")
 
 
 def selected_link(layout: Layout, selected: str) -> Iterator[Element]:
-    """Highlight the cables between two machines if their link is selected."""
-    kind, *names = selected.split("/")
-    if kind == "link" and len(names) == 2 and (corners := layout.wire(names[0], names[1])):
+    """Yield a highlight of the cables between two machines, if their link is selected."""
+    kind, *machines = selected.split("/")
+    if kind != "link" or len(machines) != 2:
+        return
+    source, target = machines
+    if corners := layout.wire(source, target):
         yield path(rounded(corners), "route")

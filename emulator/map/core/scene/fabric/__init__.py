@@ -1,5 +1,7 @@
-"""Draws a cluster with racks or links: its routers in tiers, below the nodes.
+"""Draws a routed cluster, which has racks or links: its routers in tiers, below the nodes.
 
-``arrangement`` fills a ``FabricLayout`` (``places``) with the machines, sorted by ``tiers``, and
-with their ``cables``.  ``links`` and ``sessions`` then draw its wire and control layers.
+``tiers`` sorts the machines by their distance from the nodes.  ``arrangement`` gives them their
+cards, and ``cables`` lays the links between them.  The result is a ``FabricLayout``, which
+``places`` defines and sketches.  ``links`` and ``sessions`` then draw its wire and control layers;
+all other layers are shared with flat clusters.
 """

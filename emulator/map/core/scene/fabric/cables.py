@@ -1,4 +1,9 @@
-"""Lays the cables of a routed cluster: a bar for a shared segment, and a line for a link of two."""
+"""Lays the cables of a routed cluster: a bar for a shared segment, and a line for a link of two.
+
+This takes two steps, because the routers are placed below the middle of their bars.
+``place_host_cables`` leads the hosts' cables down and lays the bars.  Once the tiers have their
+cards, ``place_tier_cables`` connects those.  Both fill ``wirings``; ``places`` has a sketch.
+"""
 
 from __future__ import annotations
 
@@ -11,133 +16,216 @@ from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.map.core.scene.fabric.places import FabricLayout
     from podwire.emulator.map.core.scene.geometry import Point
     from podwire.emulator.net.topology import Segment
 
-_BAR_PITCH: Final = 14
-# Links within a tier pass below it, at this many different depths.
-_DEPTHS: Final = 3
+    # Each segment that joins machines, with the keys of their cards.
+    _Segments = Sequence[tuple[Segment, list[str]]]
+    # The left and right ends of the bars on each level, from the top.
+    _Levels = list[list[tuple[float, float]]]
+
+# Bars that would touch lie on different levels, this far apart.
+_LEVEL_PITCH: Final = 14
+# How far a bar reaches beyond its last host's cable.
+_BAR_OVERHANG: Final = 2
+# The cables of a full card fan out below its NIC, over a share of the card's width.
+_NIC_CABLE_PITCH: Final = 16
+_NIC_FAN_SHARE: Final = 0.22
+# The cables of a one-line card leave its right side, and turn down on their rails.  Each has a
+# usual pitch, and a total size into which many of them are squeezed.
+_SIDE_CABLE_PITCH: Final = 6
+_SIDE_FAN_HEIGHT: Final = 16
+_RAIL_PITCH: Final = 4
+_RAILS_WIDTH: Final = 12
+# The cables on the upper or lower edge of a tier's card, and the width that they leave free.
+_PORT_PITCH: Final = 22
+_PORT_MARGINS: Final = 16
+# The bar of a segment without hosts: its distance from the highest port, and its overhang.
+_TIER_BAR_DEPTH: Final = 17
+_TIER_BAR_OVERHANG: Final = 12
+# Links within a tier pass below it, at each of these depths in turn.
+_SAME_TIER_DEPTHS: Final = (12, 18, 24)
 
 
-def _segments(layout: FabricLayout) -> Iterator[tuple[Segment, list[str]]]:
-    """Yield each segment that joins machines, with their cards."""
-    for each in layout.topology.segments:
-        ports = layout.topology.ports[each.name]
-        if each.name != MANAGEMENT and ports[1:]:
-            names = (key("machine", port.machine.name) for port in ports)
-            cards = (_card(name, layout) for name in names)
-            yield each, [*dict.fromkeys(cards)]
+def _segments_with_cards(layout: FabricLayout) -> _Segments:
+    result = []
+    for segment in layout.topology.segments:
+        ports = layout.topology.ports[segment.name]
+        if segment.name != MANAGEMENT and len(ports) > 1:
+            cards = [_card_of(port.machine.name, layout) for port in ports]
+            result.append((segment, list(dict.fromkeys(cards))))
+    return result
 
 
-def _card(name: str, layout: FabricLayout) -> str:
+def _card_of(machine: str, layout: FabricLayout) -> str:
     """Return the key of a machine or its group, also if that has no place yet."""
-    return name if name in layout.boxes else layout.homes.get(name, name)
+    card = key("machine", machine)
+    if card in layout.boxes:
+        return card
+    return layout.homes.get(card, card)
 
 
-def _reserve_level(levels: list[list[tuple[float, float]]], left: float, right: float) -> int:
-    """Add a bar to the first level in which it touches no other bar, and return that level."""
+def place_host_cables(layout: FabricLayout, bars_top: float) -> float:
+    """Lay the hosts' cables and the bars below them; return the y of the lowest bar."""
+    hosts = set(layout.host_cards)
+    segments = _segments_with_cards(layout)
+    rails = _segments_by_column(layout, segments, hosts)
+    levels: _Levels = [[]]
+    for segment, cards in segments:
+        cables = {}
+        for card in cards:
+            if card in hosts:
+                cables[card] = _cable_start(layout, card, segment, rails[layout.boxes[card].x])
+        if not cables:
+            continue
+        bar = None
+        if len(cards) == 2 and len(cables) == 1 and not _is_rack(layout, segment):
+            # A link of two is a line.  It bends between two levels, so that the bend does not look
+            # like a joint on a bar.
+            y = bars_top + _LEVEL_PITCH / 2
+        else:
+            left = min(layout.boxes[card].x for card in cables)
+            right = max(_end_x(corners) for corners in cables.values()) + _BAR_OVERHANG
+            y = bars_top + _reserve_level(levels, left, right) * _LEVEL_PITCH
+            bar = (left, y), (right, y)
+        for corners in cables.values():
+            corners.append((_end_x(corners), y))
+        layout.wirings[segment.name] = Wiring(key("segment", segment.name), segment, cables, bar)
+    return bars_top + (len(levels) - 1) * _LEVEL_PITCH
+
+
+def _end_x(corners: Sequence[Point]) -> float:
+    x, _ = corners[-1]
+    return x
+
+
+def _segments_by_column(
+    layout: FabricLayout, segments: _Segments, hosts: set[str]
+) -> dict[float, list[str]]:
+    """Return the names of the segments of each column of hosts, by the column's left edge."""
+    by_column: dict[float, list[str]] = {}
+    for segment, cards in segments:
+        for card in hosts.intersection(cards):
+            names = by_column.setdefault(layout.boxes[card].x, [])
+            if segment.name not in names:
+                names.append(segment.name)
+    return by_column
+
+
+def _is_rack(layout: FabricLayout, segment: Segment) -> bool:
+    """Return whether a segment is a rack's, which gets a bar even if it has only one host."""
+    # Only the routers of a cluster with racks have roles.
+    return any(port.machine.role for port in layout.topology.ports[segment.name])
+
+
+def _reserve_level(levels: _Levels, left: float, right: float) -> int:
+    """Add a bar to the first level on which it touches no other bar, and return that level."""
     for level, bars in enumerate(levels):
-        if all(right < start or end < left for start, end in bars):
+        if all(right < other_left or other_right < left for other_left, other_right in bars):
             bars.append((left, right))
             return level
     levels.append([(left, right)])
     return len(levels) - 1
 
 
-def place_bars(layout: FabricLayout, top: float) -> float:
-    """Lay the nodes' cables and the bars below them; return the height of the lowest bar."""
-    hosts, segments = set(layout.lanes[0].row.keys), [*_segments(layout)]
-    # The segments of each card, or of each column of nodes.
-    columns: dict[float, dict[str, None]] = {}
-    for segment, cards in segments:
-        for card in hosts.intersection(cards):
-            columns.setdefault(layout.boxes[card].x, {})[segment.name] = None
-    levels: list[list[tuple[float, float]]] = [[]]
-    for segment, cards in segments:
-        starts = {c: _start(layout, c, segment, columns) for c in cards if c in hosts}
-        if not starts:
-            continue
-        ends = [each[-1][0] for each in starts.values()]
-        is_line = len(cards) == 2 and len(starts) == 1 and not _is_rack(layout, segment)
-        left, right = min(layout.boxes[each].x for each in starts), max(ends) + 2
-        # A line bends where no bar is, so that the bend does not look like a joint.
-        level = 0.5 if is_line else _reserve_level(levels, left, right)
-        y = top + level * _BAR_PITCH
-        cables = {card: [*start, (start[-1][0], y)] for card, start in starts.items()}
-        bar = None if is_line else ((left, y), (right, y))
-        layout.wirings[segment.name] = Wiring(key("segment", segment.name), segment, cables, bar)
-    return top + (len(levels) - 1) * _BAR_PITCH
-
-
-def _is_rack(layout: FabricLayout, segment: Segment) -> bool:
-    return any(each.machine.role for each in layout.topology.ports[segment.name])
-
-
-def _start(
-    layout: FabricLayout, card: str, segment: Segment, columns: dict[float, dict[str, None]]
+def _cable_start(
+    layout: FabricLayout, card: str, segment: Segment, column_segments: Sequence[str]
 ) -> list[Point]:
-    """Return the corners of a node's cable, up to where it turns down."""
+    """Return the corners of a host's cable, up to where it turns down."""
     box = layout.boxes[card]
-    names = [*columns[box.x]]
-    offset = names.index(segment.name) - (len(names) - 1) / 2
+    count, index = len(column_segments), column_segments.index(segment.name)
+    from_middle = index - (count - 1) / 2
     if layout.has_devices:
         x, y = layout.port(card, "nic")
-        return [(x + offset * min(16, box.w * 0.22 / len(names)), y)]
-    y = box.cy + offset * min(6, 16 / len(names))
-    return [
-        (box.right, y),
-        (box.right + 4 + names.index(segment.name) * min(4, 12 / len(names)), y),
-    ]
+        return [(x + from_middle * min(_NIC_CABLE_PITCH, box.w * _NIC_FAN_SHARE / count), y)]
+    y = box.cy + from_middle * min(_SIDE_CABLE_PITCH, _SIDE_FAN_HEIGHT / count)
+    rail_x = box.right + _RAIL_PITCH + index * min(_RAIL_PITCH, _RAILS_WIDTH / count)
+    return [(box.right, y), (rail_x, y)]
 
 
-def place_cables(layout: FabricLayout) -> None:
-    """Connect the cards below the nodes."""
-    segments, boxes = [*_segments(layout)], layout.boxes
-    # What each cable on the upper or lower edge of a card leads to, by its horizontal position.
-    edges: dict[tuple[str, bool], list[tuple[float, str]]] = {}
+def place_tier_cables(layout: FabricLayout) -> None:
+    """Connect the cards below the hosts to their segments."""
+    segments = _segments_with_cards(layout)
+    ports_by_segment = _tier_ports(layout, segments)
+    depths = itertools.cycle(_SAME_TIER_DEPTHS)
+    used_link_keys = set()
     for segment, cards in segments:
-        wiring, top = layout.wirings.get(segment.name), min(boxes[each].y for each in cards)
-        for card in cards:
-            if wiring is None or card not in wiring.cables:
-                others = [boxes[each].cx for each in cards if each != card] or [0]
-                toward = sum(others) / len(others), segment.name
-                edges.setdefault((card, boxes[card].y > top), []).append(toward)
-    ports: dict[str, dict[str, Point]] = {}
-    for (card, is_upper), leads in edges.items():
-        box = boxes[card]
-        pitch = min(22, (box.w - 16) / len(leads))
-        for index, (_, name) in enumerate(sorted(leads)):
-            x = box.cx + (index - (len(leads) - 1) / 2) * pitch
-            ports.setdefault(name, {})[card] = x, box.y if is_upper else box.bottom
-    depths, taken = itertools.cycle(range(_DEPTHS)), set()
-    for segment, cards in segments:
-        own = ports.get(segment.name, {})
-        wiring = layout.wirings.get(segment.name) or _below(segment, own, depths)
-        meeting = wiring.bar or [each[-1] for each in wiring.cables.values()]
-        (left, y), (right, _) = meeting[0], meeting[-1]
-        cables = {card: [port, (max(left, min(right, port[0])), y)] for card, port in own.items()}
-        wiring = wiring._replace(cables={**cables, **wiring.cables})
-        names = [each.machine.name for each in layout.topology.ports[segment.name]]
-        if wiring.bar is None and len(names) == 2 and link_key(*names) not in taken:
-            wiring = wiring._replace(key=link_key(*names))
-            taken.add(wiring.key)
-        if cards[1:]:
+        ports = ports_by_segment.get(segment.name, {})
+        wiring = layout.wirings.get(segment.name) or _wiring_without_hosts(segment, ports, depths)
+        wiring = _with_cables_from(ports, wiring)
+        machines = [port.machine.name for port in layout.topology.ports[segment.name]]
+        # Of several links between the same two machines, only the first can have the link's key.
+        if wiring.bar is None and len(machines) == 2 and link_key(*machines) not in used_link_keys:
+            wiring = wiring._replace(key=link_key(*machines))
+            used_link_keys.add(wiring.key)
+        # A segment whose machines are all in one group is not drawn.
+        if len(cards) > 1:
             layout.wirings[segment.name] = wiring
 
 
-def _below(segment: Segment, ports: dict[str, Point], depths: Iterator[int]) -> Wiring:
-    """Return the wiring of a segment without nodes; a bar gets its cables later."""
-    name, top = key("segment", segment.name), min(y for _, y in ports.values())
-    points: Sequence[Point] = sorted(ports.values())
-    left, right = points[0][0], points[-1][0]
+def _tier_ports(layout: FabricLayout, segments: _Segments) -> dict[str, dict[str, Point]]:
+    """Return where each cable leaves a card below the hosts, by segment and card.
+
+    A cable leaves by the upper edge if its segment has a higher card, and else by the lower edge.
+    On an edge, the cables are sorted by where they lead, so that they do not cross.
+    """
+    boxes = layout.boxes
+    # By card and whether it is the upper edge: the x that each cable leads to, and its segment.
+    edges: dict[tuple[str, bool], list[tuple[float, str]]] = {}
+    for segment, cards in segments:
+        wiring = layout.wirings.get(segment.name)
+        highest_y = min(boxes[card].y for card in cards)
+        for card in cards:
+            if wiring is not None and card in wiring.cables:
+                continue
+            other_xs = [boxes[other].cx for other in cards if other != card] or [0]
+            is_upper = boxes[card].y > highest_y
+            cables = edges.setdefault((card, is_upper), [])
+            cables.append((sum(other_xs) / len(other_xs), segment.name))
+
+    ports: dict[str, dict[str, Point]] = {}
+    for (card, is_upper), cables in edges.items():
+        box = boxes[card]
+        y = box.y if is_upper else box.bottom
+        pitch = min(_PORT_PITCH, (box.w - _PORT_MARGINS) / len(cables))
+        for index, (_, segment_name) in enumerate(sorted(cables)):
+            from_middle = index - (len(cables) - 1) / 2
+            ports.setdefault(segment_name, {})[card] = box.cx + from_middle * pitch, y
+    return ports
+
+
+def _wiring_without_hosts(
+    segment: Segment, ports: Mapping[str, Point], depths: Iterator[int]
+) -> Wiring:
+    """Return the wiring of a segment between the tiers' cards; a bar gets its cables later."""
+    segment_key = key("segment", segment.name)
+    points = sorted(ports.values())
+    (left, left_y), (right, right_y) = points[0], points[-1]
+    top = min(y for _, y in points)
     if len(ports) != 2:
-        return Wiring(name, segment, {}, ((left - 12, top + 17), (right + 12, top + 17)))
-    if points[0][1] != points[1][1]:
-        middle = (left + right) / 2, (points[0][1] + points[1][1]) / 2
-        return Wiring(name, segment, {card: [port, middle] for card, port in ports.items()})
-    y = top + 12 + 6 * next(depths)
-    cables = {card: [port, (port[0], y), ((left + right) / 2, y)] for card, port in ports.items()}
-    return Wiring(name, segment, cables)
+        y = top + _TIER_BAR_DEPTH
+        bar = (left - _TIER_BAR_OVERHANG, y), (right + _TIER_BAR_OVERHANG, y)
+        return Wiring(segment_key, segment, cables={}, bar=bar)
+    middle_x = (left + right) / 2
+    if left_y != right_y:
+        # A straight line between two tiers.
+        middle = middle_x, (left_y + right_y) / 2
+        return Wiring(segment_key, segment, {card: [port, middle] for card, port in ports.items()})
+    # A U below two cards of the same tier.
+    y = top + next(depths)
+    cables = {card: [port, (port[0], y), (middle_x, y)] for card, port in ports.items()}
+    return Wiring(segment_key, segment, cables)
+
+
+def _with_cables_from(ports: Mapping[str, Point], wiring: Wiring) -> Wiring:
+    """Add a straight cable from each port that has none to the nearest point where cables meet."""
+    meeting = wiring.bar or [corners[-1] for corners in wiring.cables.values()]
+    (left, y), (right, _) = meeting[0], meeting[-1]
+    cables = {}
+    for card, port in ports.items():
+        nearest_x = max(left, min(right, port[0]))
+        cables[card] = [port, (nearest_x, y)]
+    return wiring._replace(cables={**cables, **wiring.cables})

@@ -1,54 +1,87 @@
-"""The places of a routed cluster's machines and links, and the paths between them."""
+"""Defines the layout of a routed cluster, and the paths between its machines.
+
+Two racks and two spines look like this::
+
+      ┌ rack-0 ──────┐   ┌ rack-1 ──────┐
+      │ [node-0]─┐   │   │ [node-2]─┐   │     the *hosts*, in one *block* for each rack
+      │ [node-1]─┤   │   │ [node-3]─┤   │     *cables*, which share a *rail* beside their column
+      └──────────│───┘   └──────────│───┘
+        ━━━━┯━━━━┷         ━━━━┯━━━━┷         a *bar* for each shared segment
+         [tor-0]            [tor-1]           the first *tier*
+            │    ╲        ╱    │              a link of two machines is a plain line
+         [spine-0]        [spine-1]           the second tier
+      ━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━     the management network, with the servers below it
+
+A few hosts get full cards with their devices instead of one line each.
+"""
 
 from __future__ import annotations
 
+import functools
 import itertools
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.map.core.scene.arrangement import Layout
+from podwire.emulator.map.core.scene.places import Layout
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.map.core.scene.geometry import Box, Point
-    from podwire.emulator.map.core.scene.inventory import LinkFault
+    from podwire.emulator.map.core.scene.states import FaultBetween
     from podwire.emulator.net.topology import Segment
+
+# The ports of a host with one line are this far beside it.  Marks hang below a port, so the ports
+# are above the middle of the line.
+_PORT_GAP: Final = 4
+_PORT_RISE: Final = 10
 
 
 class Wiring(NamedTuple):
-    """A segment's geometry: the corners from each card to where the cables meet.
+    """How one segment is drawn: a cable from each card to where the cables meet."""
 
-    The cables meet on a ``bar``, or without one at a point.  ``key`` selects the segment.
-    """
-
+    # The key that a click selects: that of the segment, or of the link between its two machines.
     key: str
     segment: Segment
+    # The corners of each cable, starting at its card, by the card's key.
     cables: Mapping[str, list[Point]]
+    # The two ends of the bar on which the cables meet; without one, they meet at a point.
     bar: tuple[Point, Point] | None = None
 
     def between(self, one: str, other: str) -> list[Point]:
         """Return the corners from one card to another."""
-        near, far = [*self.cables[one]], [*self.cables[other]]
-        # Two nodes of a rack share a rail, which a packet between them does not leave.
-        if near[-1] == far[-1]:
-            far.pop()
-            if self.bar and near[2:] and far[1:]:
-                near.pop()
-        return [*near, *reversed(far)]
+        outward, inward = list(self.cables[one]), list(self.cables[other])
+        if outward[-1] == inward[-1]:
+            inward.pop()
+            # Two hosts of a rack share a rail, which a packet between them does not leave.
+            if self.bar and len(outward) > 2 and len(inward) > 1:
+                outward.pop()
+        return [*outward, *reversed(inward)]
 
 
 @dataclass
 class FabricLayout(Layout):
-    """A layout whose only lanes are those of the nodes; ``tiers`` has the cards below them."""
+    """The layout of a routed cluster.  Its only row, with its lanes, is that of the hosts."""
 
     topology: Topology = field(default_factory=Topology)
+    # Whether the hosts have full cards.
     has_devices: bool = False
+    # The keys of the cards below the hosts, from the top and from the left.
     tiers: list[list[str]] = field(default_factory=list)
     # By the name of the segment.
     wirings: dict[str, Wiring] = field(default_factory=dict)
+
+    @functools.cached_property
+    def routers(self) -> frozenset[str]:
+        """The names of the routers."""
+        return frozenset(router.name for router in self.topology.of_kind("router"))
+
+    @property
+    def host_cards(self) -> Sequence[str]:
+        """The keys of the cards in the row of hosts."""
+        return self.lanes[0].row.keys
 
     @property
     def is_detailed(self) -> bool:
@@ -56,47 +89,51 @@ class FabricLayout(Layout):
 
     @property
     def cards(self) -> list[str]:
-        return [*itertools.chain(self.lanes[0].row.keys, *self.tiers, self.servers)]
+        return list(itertools.chain(self.host_cards, *self.tiers, self.servers))
 
     @property
-    def distant_faults(self) -> list[LinkFault]:
-        return [each for each in self.inventory.link_faults if not self._is_between_neighbors(each)]
+    def distant_faults(self) -> list[FaultBetween]:
+        return [fault for fault in self.inventory.link_faults if not self._is_on_cables(fault)]
 
-    def _is_between_neighbors(self, fault: LinkFault) -> bool:
-        routers = {each.name for each in self.topology.of_kind("router")}
-        # A fault between two nodes of a shared segment is not that of a cable.
-        return all(
-            (wiring := self.shared(*pair)) and (routers & {*pair} or len(wiring.cables) == 2)
-            for pair in itertools.product(fault.near, fault.far)
-        )
+    def _is_on_cables(self, fault: FaultBetween) -> bool:
+        """Return whether a drawn link shows the fault for each pair of its machines."""
+        for one, other in itertools.product(fault.near, fault.far):
+            wiring = self.shared(one, other)
+            if wiring is None:
+                return False
+            # A fault between two nodes of a shared segment is not that of a cable.
+            if self.routers.isdisjoint((one, other)) and len(wiring.cables) != 2:
+                return False
+        return True
 
     def shared(self, one: str, other: str, device: str = "") -> Wiring | None:
-        """Return a segment that joins two machines; that of ``other``'s ``device`` if it does."""
-        known = self.topology.by_name
-        if one not in known or other not in known:
+        """Return a segment that joins two machines, preferably on ``other``'s ``device``."""
+        machines = self.topology.by_name
+        if one not in machines or other not in machines:
             return None
-        near = {each.segment for each in known[one].interfaces}
-        nics = sorted(known[other].interfaces, key=lambda each: each.name != device)
-        found = (self.wirings.get(each.segment) for each in nics if each.segment in near)
-        return next(filter(None, found), None)
+        segments_of_one = {nic.segment for nic in machines[one].interfaces}
+        for nic in sorted(machines[other].interfaces, key=lambda nic: nic.name != device):
+            if nic.segment in segments_of_one and nic.segment in self.wirings:
+                return self.wirings[nic.segment]
+        return None
 
     def device(self, machine: str, name: str) -> Box | None:
         parts = self.parts.get(key("machine", machine))
-        if parts and any(each.name == name for each in self.topology.by_name[machine].interfaces):
-            return parts["nic"][1]
+        # One box stands for all NICs of a host.
+        if parts and any(nic.name == name for nic in self.topology.by_name[machine].interfaces):
+            return parts["nic"].box
         return super().device(machine, name)
 
     def port(self, card: str, role: str) -> Point:
+        if self.has_devices or card not in self.host_cards:
+            return super().port(card, role)
         box = self.boxes[card]
-        if not self.has_devices and card in self.lanes[0].row.keys:
-            # Marks hang below a port, so these are above the middle of a node's line.
-            return box.x - 4 if role == "daemon" else box.right + 4, box.cy - 10
-        return super().port(card, role)
+        if role == "daemon":
+            return box.x - _PORT_GAP, box.cy - _PORT_RISE
+        return box.right + _PORT_GAP, box.cy - _PORT_RISE
 
-    def wire(
-        self, source: str, target: str, *, tunnel: bool = False, device: str = ""
-    ) -> list[Point]:
-        """Return the corners of the link between two neighbors, or of a line between others."""
+    def wire(self, source: str, target: str, *, device: str = "") -> list[Point]:
+        """Return the corners of the link between two neighbors, or of a new line between others."""
         one, other = self.card(source), self.card(target)
         if not one or not other or one == other:
             return []
@@ -105,6 +142,7 @@ class FabricLayout(Layout):
         return self.connect(one, other)
 
     def fixed_lines(self) -> Iterator[list[Point]]:
-        for each in self.wirings.values():
-            yield from each.cables.values()
-            yield [*(each.bar or ())]
+        for wiring in self.wirings.values():
+            yield from wiring.cables.values()
+            if wiring.bar:
+                yield list(wiring.bar)

@@ -1,71 +1,122 @@
-"""Draws the control plane of a routed cluster: BGP sessions beside their links."""
+"""Draws the control plane of a routed cluster.
+
+A BGP session with a router is a line beside the link on which it runs.  Sessions between hosts are
+drawn as in a flat cluster, by ``scene.control``.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.scene import control
 from podwire.emulator.map.core.scene.geometry import along, beside, rounded
+from podwire.emulator.map.core.scene.space import Drawing
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.map.core.scene.control import SessionEnd
     from podwire.emulator.map.core.scene.fabric.places import FabricLayout
-    from podwire.emulator.map.core.scene.space import Drawn
 
-    # A session and the machine that reports it, by its segment and the cards at its ends.
-    _OnLinks = dict[tuple[str, str, str], tuple[str, Session]]
+# A session runs this far to the left of its link, as seen from its upper end.
+_LINK_DISTANCE: Final = 5
+# The mark of a failed session is at this share of its line, away from the link's own label.
+_MARK_POSITION: Final = 0.15
+# The summaries stand as far left as they can, this far above the management network.
+_SUMMARY_RISE: Final = 24
+_SUMMARY_REACH: Final = 900
+# The protocols that have a session for each pair of machines.
+_PAIRWISE_PROTOCOLS: Final = ("BGP", "mesh")
 
-_OFFSET: Final = -5
+
+class _Span(NamedTuple):
+    """The part of a segment between two cards, by their keys."""
+
+    segment: str
+    upper_card: str
+    lower_card: str
 
 
-def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[Drawn, Drawn]:
-    """Return the lines of the control plane, and the labels and marks that lie on top."""
-    known = control.sessions_of(evidence)
-    routers = {each.name for each in layout.topology.of_kind("router")}
-    protocols = [each for each in control.protocols(evidence) if each == "BGP"]
-    protocols += [each for each in control.protocols(evidence) if each != "BGP"][:1]
-    drawn: _OnLinks = {}
-    others: list[tuple[str, Session]] = []
+def sessions(evidence: Evidence, layout: FabricLayout) -> Drawing:
+    """Draw the sessions of BGP and of the pod network, with a summary of each protocol."""
+    ends = control.session_ends(evidence)
+    protocols = _protocols(evidence)
+    on_links: dict[_Span, SessionEnd] = {}
+    elsewhere = []
     # A session that is down at either end is down.
-    for name, each in sorted(known, key=lambda pair: not pair[1]["up"]):
-        peer = each["peer"]
-        wiring = layout.shared(name, peer) if routers & {name, peer} else None
-        if each["protocol"] == "BGP" and wiring and layout.card(name) != layout.card(peer):
-            ends = sorted(
-                map(layout.card, (name, peer)), key=lambda card: layout.boxes[card][1::-1]
-            )
-            drawn[wiring.segment.name, ends[0], ends[1]] = name, each
-        elif each["protocol"] in (*protocols, *control.SERVERS):
-            others.append((name, each))
-    lines, marks = _beside_links(drawn, layout)
-    direct = [pair for pair in others if pair[1]["protocol"] in ("BGP", "mesh")]
+    for end in control.failed_last(ends):
+        if span := _span_of(end, layout):
+            on_links[span] = end
+        elif end.protocol in protocols or end.protocol in control.SERVER_PROTOCOLS:
+            elsewhere.append(end)
+
+    beside_links = _draw_beside_links(on_links, layout)
+    lines, labels = list(beside_links.lines), list(beside_links.labels)
+    to_mark = elsewhere
     if layout.has_devices:
-        lines += control.pairs(direct, layout)
-        others = [pair for pair in others if not (pair in direct and _joins_hosts(*pair, layout))]
-    summaries = [control.summary(each, known, evidence) for each in protocols]
-    marks += control.broken(others, layout)
-    corner = 0, layout.lanes[0].wire - 24
-    return lines, [*marks, *(layout.space.pill(e, [corner], "control", 900) for e in summaries)]
+        pairwise = [end for end in elsewhere if end.protocol in _PAIRWISE_PROTOCOLS]
+        lines += control.curves(pairwise, layout)
+        # A curve carries its own mark.
+        to_mark = [end for end in elsewhere if not _is_between_hosts(end, layout)]
+    labels += control.failure_marks(to_mark, layout)
+    spot = 0, layout.lanes[0].wire - _SUMMARY_RISE
+    for protocol in protocols:
+        summary = control.summary(protocol, ends, evidence)
+        labels.append(layout.space.pill(summary, [spot], style="control", reach=_SUMMARY_REACH))
+    return Drawing(lines, labels)
 
 
-def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[Drawn, Drawn]:
-    """Return a line for each session, and a mark for each one that is down."""
-    lines: Drawn = []
-    marks: Drawn = []
-    for (segment, *ends), (name, each) in sorted(drawn.items(), key=lambda e: not e[1][1]["up"]):
-        corners = beside(layout.wirings[segment].between(*ends), _OFFSET)
-        title = element("title", f"BGP between {name} and {each['peer']}: {each['state']}")
+def _protocols(evidence: Evidence) -> list[str]:
+    """Return BGP if it is in use, and the first other protocol, which is the pod network's."""
+    in_use = control.protocols(evidence)
+    others = [protocol for protocol in in_use if protocol != "BGP"]
+    if "BGP" in in_use:
+        return ["BGP", *others[:1]]
+    return others[:1]
+
+
+def _span_of(end: SessionEnd, layout: FabricLayout) -> _Span | None:
+    """Return the link on which a BGP session with a router runs, or None for other sessions."""
+    machines = end.machine, end.peer
+    if end.protocol != "BGP" or layout.routers.isdisjoint(machines):
+        return None
+    wiring = layout.shared(end.machine, end.peer)
+    cards = list(map(layout.card, machines))
+    if wiring is None or cards[0] == cards[1]:
+        return None
+    upper, lower = sorted(cards, key=lambda card: (layout.boxes[card].y, layout.boxes[card].x))
+    return _Span(wiring.segment.name, upper, lower)
+
+
+def _is_between_hosts(end: SessionEnd, layout: FabricLayout) -> bool:
+    """Return whether a session has a curve between two hosts."""
+    return (
+        end.protocol in _PAIRWISE_PROTOCOLS
+        and layout.card(end.machine) in layout.host_cards
+        and layout.card(end.peer) in layout.host_cards
+    )
+
+
+def _draw_beside_links(on_links: Mapping[_Span, SessionEnd], layout: FabricLayout) -> Drawing:
+    """Draw a line for each session, and a mark for each one that is down."""
+    lines, marks = [], []
+    # The sessions that are down are drawn last, on top of the others.
+    for span in sorted(on_links, key=lambda span: not on_links[span].is_up):
+        end = on_links[span]
+        link = layout.wirings[span.segment].between(span.upper_card, span.lower_card)
+        corners = beside(link, -_LINK_DISTANCE)
         style = "session bgp" if layout.has_devices else "session thin bgp"
-        if not each["up"]:
+        if not end.is_up:
             style += " down"
-            is_line = not layout.has_devices and ends[0] in layout.lanes[0].row.keys
-            marks.append(layout.space.break_mark(corners[0] if is_line else along(corners, 0.15)))
-        lines.append(element("path", title, d=rounded(corners, 5), class_=style))
-    return lines, marks
-
-
-def _joins_hosts(name: str, session: Session, layout: FabricLayout) -> bool:
-    hosts = layout.lanes[0].row.keys
-    return layout.card(name) in hosts and layout.card(session["peer"]) in hosts
+            if not layout.has_devices and span.upper_card in layout.host_cards:
+                # Further along, the line is on a rail that other hosts share.
+                spot = corners[0]
+            else:
+                spot = along(corners, _MARK_POSITION)
+            marks.append(layout.space.break_mark(spot))
+        tooltip = f"BGP between {end.machine} and {end.peer}: {end.session['state']}"
+        data = rounded(corners, radius=5)
+        lines.append(element("path", element("title", tooltip), d=data, class_=style))
+    return Drawing(lines, marks)
