@@ -1,4 +1,10 @@
-"""Continues a trace from the proxies of an Ingress controller or a Gateway to their backends."""
+"""Continues a trace from the proxies of an Ingress controller or a Gateway to their backends.
+
+A request through a proxy uses two connections, and the client's probes test only the first.  A
+*leg* is the second one: from one replica of the proxy to one backend Service.  The legs of a
+Gateway follow from its objects; an Ingress controller reports its own.  Each leg is probed with the
+proxy as the client, until one has a failure that the proxy's retries do not hide.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +25,10 @@ from podwire.emulator.kube.gateway.matching import Request
 from podwire.emulator.kube.gateway.tracing import Decision, follow
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
+    from podwire.emulator.host.control.node_messages import Backend as IngressBackend
     from podwire.emulator.kube.gateway.references import Backend
 
 # Pairs of a proxy's replica and a backend.
@@ -29,11 +36,12 @@ MAX_LEGS: Final = 32
 
 
 class _Leg(NamedTuple):
-    """A backend that gets a ``share`` of a URL's requests; ``connect_s`` is 0 without retries."""
+    """The path from a ``proxy`` to a ``backend`` that gets a ``share`` of a URL's requests."""
 
     url: Destination
-    client: Client
-    target: Target
+    proxy: Client
+    backend: Target
+    # How long the proxy waits before it tries another endpoint; 0 if it does not retry.
     connect_s: float
     share: float = 1.0
     decision: Decision | None = None
@@ -41,127 +49,214 @@ class _Leg(NamedTuple):
 
 async def with_backend(prober: Prober, target: Target, attempt: Attempt) -> Attempt:
     """Add a Gateway's decision, and a proxy's first attempt whose failure reaches the client."""
-    request = next((each for each in attempt.exchanges if each.purpose == "request"), None)
-    if request is None or request.tls_reason == "CERTIFICATE_VERIFY_FAILED":
+    requests = attempt.made_for("request")
+    if not requests or requests[0].tls_reason == "CERTIFICATE_VERIFY_FAILED":
         return replace(attempt, decision=target.reason and Decision(reason=target.reason))
-    urls = (attempt.destination,) if request.failed else target.requests or (attempt.destination,)
+    request = requests[0]
+    urls = target.requests
+    if request.failed or not urls:
+        urls = (attempt.destination,)
     legs: list[_Leg] = []
     with contextlib.suppress(ApiUnreachableError):
         attempt, legs = await _at_gateway(prober, attempt, request, urls)
-    if request.result == "tls-error" or (attempt.decision and attempt.decision.reason):
+    is_rejected_by_gateway = attempt.decision and attempt.decision.reason
+    if request.result == "tls-error" or is_rejected_by_gateway:
         return attempt
-    legs = legs or [each async for each in _ingress_legs(prober, attempt, urls)]
+    if not legs:
+        legs = await _ingress_legs(prober, attempt, urls)
+    return await _with_failed_leg(prober, attempt, request, legs)
+
+
+async def _with_failed_leg(
+    prober: Prober, attempt: Attempt, request: Exchange, legs: Sequence[_Leg]
+) -> Attempt:
+    """Probe the legs, and add the first one whose failure the client would see."""
     if len(legs) > MAX_LEGS:
         prober.notes.append(f"only {MAX_LEGS} of {len(legs)} paths to backends were tried")
-    for index, (url, client, backend, connect_s, weight, decision) in enumerate(legs[:MAX_LEGS]):
-        options = prober.options._replace(insecure=True)
-        own = Prober(prober.sender.of_client(client), prober.targets, options)
-        leg = await own.attempt(backend)
-        prober.notes += own.notes
-        if not leg.share:
+    options = prober.options._replace(insecure=True)
+    for index, leg in enumerate(legs[:MAX_LEGS]):
+        proxy_prober = Prober(prober.sender.of_client(leg.proxy), prober.targets, options)
+        onward = await proxy_prober.attempt(leg.backend)
+        prober.notes += proxy_prober.notes
+        if not onward.share:
             continue
-        failed = next(each for each in leg.exchanges if each.failed)
-        if request.failed or not _is_hidden(leg, connect_s):
-            prober.probes += own.probes
-            leg = replace(leg, client=client.of_version(version_of(failed.address)))
-            # The replicas before this one work, and the others are assumed to be like it.
-            replicas = [at for at, e in enumerate(legs) if (e.url, e.target) == (url, backend)]
-            share = weight * leg.share * sum(at >= index for at in replicas) / len(replicas)
-            attempt = replace(attempt, decision=decision, proxy=client)
-            return replace(attempt, destination=url, backend=leg, share=share)
-        prober.notes.append(
-            f"{client.label} gets no response from {failed.endpoint} of Service "
-            f"{backend.destination.name}, and retries with another endpoint"
+        failures = [exchange for exchange in onward.exchanges if exchange.failed]
+        if not request.failed and _is_hidden(onward, leg.connect_s):
+            prober.notes.append(
+                f"{leg.proxy.label} gets no response from {failures[0].endpoint} of Service "
+                f"{leg.backend.destination.name}, and retries with another endpoint"
+            )
+            continue
+        prober.probes += proxy_prober.probes
+        # The replicas before this one work, and the others are assumed to be like it.
+        failing_replicas = _count_replicas(leg, legs[index:])
+        share = leg.share * onward.share * failing_replicas / _count_replicas(leg, legs)
+        return replace(
+            attempt,
+            destination=leg.url,
+            decision=leg.decision,
+            proxy=leg.proxy,
+            backend=replace(onward, client=leg.proxy.of_version(version_of(failures[0].address))),
+            share=share,
         )
     return attempt
+
+
+def _count_replicas(leg: _Leg, legs: Sequence[_Leg]) -> int:
+    """Return how many of ``legs`` pass the same URL to the same backend as ``leg``."""
+    return len([other for other in legs if (other.url, other.backend) == (leg.url, leg.backend)])
+
+
+def _is_hidden(onward: Attempt, connect_s: float) -> bool:
+    """Return whether a proxy finds a working endpoint before its client gives up."""
+    failed = [exchange for exchange in onward.exchanges if exchange.failed]
+    timeouts = [exchange for exchange in failed if exchange.result == "timeout"]
+    # A proxy retries only connections that it cannot open.
+    has_error_response = any(exchange.http_status for exchange in failed)
+    hangs_after_connect = any(exchange.purpose != "connect" for exchange in timeouts)
+    if has_error_response or hangs_after_connect or not connect_s:
+        return False
+    working = {exchange.endpoint for exchange in onward.exchanges}
+    working -= {exchange.endpoint for exchange in failed}
+    return bool(working) and len(timeouts) * connect_s < PATIENT_TIMEOUT_S
+
+
+# Gateways
 
 
 async def _at_gateway(
     prober: Prober, attempt: Attempt, request: Exchange, urls: tuple[Destination, ...]
 ) -> tuple[Attempt, list[_Leg]]:
-    """Follow each URL at each endpoint that is a Gateway, up to the first that it fails."""
-    world, legs = await prober.targets.world(), dict[object, _Leg]()
-    for connect in attempt.made_for("connect") if attempt.destination.kind != "Ingress" else ():
+    """Follow each URL at each endpoint that is a Gateway, up to the first URL that it fails.
+
+    Returns the attempt with the Gateway's decision, and the legs if no URL fails.
+    """
+    snapshot = await prober.targets.gateway_snapshot()
+    if attempt.destination.kind == "Ingress":
+        return attempt, []
+    is_tls_error = request.result == "tls-error"
+    legs: dict[object, _Leg] = {}
+    for connect in attempt.made_for("connect"):
         proxy = None
         for url in urls:
             sent = Request(url.port, url.host, url.path, headers=url.headers)
-            if (decision := follow(world, sent, connect.receiver)) is None:
+            decision = follow(snapshot, sent, connect.receiver)
+            if decision is None:
                 continue
             proxy = proxy or await _receiver(prober, connect)
-            if decision.applies(request.http_status, is_tls_error=request.result == "tls-error"):
+            if decision.applies(request.http_status, is_tls_error=is_tls_error):
                 attempt = replace(attempt, destination=url, decision=decision, proxy=proxy)
-                return _failed(prober, attempt, request, decision), []
+                return _as_failure(prober, attempt, request, decision), []
             # The response disproves an error that the objects predict.
-            if attempt.decision is None and not decision.reason and request.result != "tls-error":
+            if attempt.decision is None and not decision.reason and not is_tls_error:
                 attempt = replace(attempt, decision=decision, proxy=proxy)
             for backend, share in decision.backends:
-                target, retry_s = _backend(decision, backend, proxy), decision.connect_s
-                leg = _Leg(url, proxy, target, retry_s, share, decision)
-                legs.setdefault((proxy, backend[:3]), leg)
-    return attempt, [*legs.values()]
+                target = _gateway_backend(decision, backend, proxy)
+                leg = _Leg(url, proxy, target, decision.connect_s, share, decision)
+                legs.setdefault((proxy, backend.namespace, backend.name, backend.port), leg)
+    return attempt, list(legs.values())
 
 
 async def _receiver(prober: Prober, connect: Exchange) -> Client:
-    node, address = (arrival(connect.steps) or {"node": ""})["node"], connect.receiver[0]
+    """Return the pod, or else the machine, that accepted a connection."""
+    address, _ = connect.receiver
     for pod in await prober.targets.pods_at(address):
         if not pod["spec"].get("hostNetwork") and not is_finished(pod):
-            name, node = name_of(pod), prober.targets.machine(pod["spec"]["nodeName"])
-            return Client(name, node, address, name, namespace_of(pod), pod_ips(pod))
+            return Client(
+                label=name_of(pod),
+                node=prober.targets.machine(pod["spec"]["nodeName"]),
+                ip=address,
+                pod=name_of(pod),
+                namespace=namespace_of(pod),
+                addresses=pod_ips(pod),
+            )
+    delivery = arrival(connect.steps)
+    node = delivery["node"] if delivery else ""
     return Client(node, node or prober.sender.client.node, address, addresses=(address,))
 
 
-def _backend(decision: Decision, backend: Backend, proxy: Client) -> Target:
-    (namespace, name, *_), sent = backend, decision.request
-    wanted = Destination(name, name, 0, "tcp", "", "", "Service", name, namespace)
-    if sent is not None:
-        wanted = wanted._replace(host=sent.host, scheme="http", path=sent.target)
-    versions = {*map(version_of, proxy.addresses)}
-    servers = tuple(each for each in backend.endpoints if version_of(each[0]) in versions)
-    return Target(wanted, servers=servers)
+def _gateway_backend(decision: Decision, backend: Backend, proxy: Client) -> Target:
+    """Return the endpoints of a backend that a proxy can reach, with the request that it sends."""
+    destination = Destination(
+        label=backend.name,
+        host=backend.name,
+        port=0,
+        protocol="tcp",
+        kind="Service",
+        name=backend.name,
+        namespace=backend.namespace,
+    )
+    if sent := decision.request:
+        destination = destination._replace(host=sent.host, scheme="http", path=sent.target)
+    versions = set(map(version_of, proxy.addresses))
+    servers = tuple((ip, port) for ip, port in backend.endpoints if version_of(ip) in versions)
+    return Target(destination, servers=servers)
 
 
-def _failed(prober: Prober, attempt: Attempt, request: Exchange, decision: Decision) -> Attempt:
-    """Turn the request into a failure; it may have been lucky, or have got a 404."""
-    text = request.text
-    if decision.share < 1 and not request.failed:
-        text = f"response: HTTP {decision.status} to some requests"
-    failed = request if request.failed else replace(request, result="http-error", text=text)
-    prober.probes = [
-        e._replace(exchange=failed) if e.exchange is request else e for e in prober.probes
-    ]
-    exchanges = tuple(failed if each is request else each for each in attempt.exchanges)
+def _as_failure(prober: Prober, attempt: Attempt, request: Exchange, decision: Decision) -> Attempt:
+    """Mark a request as failed, as the Gateway's decision predicts.
+
+    The request itself may have been lucky, or have got a 404, which alone is no failure.
+    """
+    failed = request
+    if not request.failed:
+        text = request.text
+        if decision.share < 1:
+            text = f"response: HTTP {decision.status} to some requests"
+        failed = replace(request, result="http-error", text=text)
+    for index, probe in enumerate(prober.probes):
+        if probe.exchange is request:
+            prober.probes[index] = probe._replace(exchange=failed)
+    exchanges = tuple(failed if exchange is request else exchange for exchange in attempt.exchanges)
     return replace(attempt, exchanges=exchanges, share=decision.share)
+
+
+# Ingress controllers
 
 
 async def _ingress_legs(
     prober: Prober, attempt: Attempt, urls: tuple[Destination, ...]
-) -> AsyncIterator[_Leg]:
-    """Ask each endpoint that is a controller for its backends, each with its first URL."""
-    asked = [(each.scheme, each.host, each.path) for each in urls]
-    for connect in attempt.exchanges:
-        if connect.purpose != "connect" or (arrived := arrival(connect.steps)) is None:
+) -> list[_Leg]:
+    """Query each endpoint that is a controller for its backends, each with its first URL."""
+    queried = [(url.scheme, url.host, url.path) for url in urls]
+    legs = []
+    for connect in attempt.made_for("connect"):
+        delivery = arrival(connect.steps)
+        if delivery is None:
             continue
-        node, seen = arrived["node"], set()
-        found = await prober.sender.nodes[node].probe_backends(
-            connect.endpoint, connect.endpoint_port, asked
+        node = delivery["node"]
+        controller = await prober.sender.nodes[node].probe_backends(
+            connect.endpoint, connect.endpoint_port, queried
         )
-        for url, backend in zip(urls, found["backends"] if found else (), strict=False):
-            if found and backend and backend["upstream"] not in seen:
-                seen.add(backend["upstream"])
-                pod, own = found["pod"], tuple(found["addresses"])
-                client = Client(pod, node, own[0], pod, found["namespace"], own)
-                scheme, host, path = backend["url"]
-                name, namespace = await prober.targets.service_of(backend["upstream"])
-                wanted = Destination(name, host, 0, "tcp", scheme, path, "Service", name, namespace)
-                servers = tuple((address, port) for address, port in backend["servers"])
-                yield _Leg(url, client, Target(wanted, servers=servers), backend["connect_s"])
+        if not controller:
+            continue
+        upstreams = set()
+        for url, backend in zip(urls, controller["backends"], strict=False):
+            if not backend or backend["upstream"] in upstreams:
+                continue
+            upstreams.add(backend["upstream"])
+            addresses = tuple(controller["addresses"])
+            pod, namespace = controller["pod"], controller["namespace"]
+            proxy = Client(pod, node, addresses[0], pod, namespace, addresses)
+            target = await _ingress_backend(prober, backend)
+            legs.append(_Leg(url, proxy, target, backend["connect_s"]))
+    return legs
 
 
-def _is_hidden(leg: Attempt, connect_s: float) -> bool:
-    """Whether the proxy finds a working endpoint before its client gives up."""
-    failed = [each for each in leg.exchanges if each.failed]
-    silent = [each for each in failed if each.result == "timeout"]
-    if any(each.http_status for each in failed) or any(e.purpose != "connect" for e in silent):
-        return False
-    has_other = {each.endpoint for each in leg.exchanges} - {each.endpoint for each in failed}
-    return bool(has_other and connect_s) and len(silent) * connect_s < PATIENT_TIMEOUT_S
+async def _ingress_backend(prober: Prober, backend: IngressBackend) -> Target:
+    """Return the servers of a controller's upstream, with the request that it sends to them."""
+    scheme, host, path = backend["url"]
+    name, namespace = await prober.targets.service_of(backend["upstream"])
+    destination = Destination(
+        label=name,
+        host=host,
+        port=0,
+        protocol="tcp",
+        scheme=scheme,
+        path=path,
+        kind="Service",
+        name=name,
+        namespace=namespace,
+    )
+    servers = tuple((address, port) for address, port in backend["servers"])
+    return Target(destination, servers=servers)

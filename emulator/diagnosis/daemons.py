@@ -1,4 +1,9 @@
-"""Asks the daemons why attempts failed, and the replicas of CoreDNS what they would answer."""
+"""Collects the evidence that depends on a failure, by querying the daemons.
+
+``with_reasons`` queries the routing daemons and controllers for the decisions behind a missing
+route or address.  ``dns_reviews`` queries each replica of CoreDNS for the response that it would
+give to a name, and for the plugin that would give it.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,7 @@ T = TypeVar("T")
 
 # The attempts come in the order of their importance, so the last questions are left out.
 MAX_QUESTIONS: Final = 96
-# For each question: those on its way, the owner of its address, routers, and then others.
+# For each question: those on its path, the owner of its address, routers, and then others.
 MAX_MACHINES_ASKED: Final = 16
 # Each replica is asked about every Service, so their number is bounded.
 MAX_REPLICAS: Final = 8
@@ -43,30 +48,41 @@ async def with_reasons(
     evidence: Evidence, attempts: Iterable[Attempt], status: ClusterStatus, transport: Connector
 ) -> Evidence:
     """Return the evidence with the daemons' answers to the questions that attempts raise."""
-    asked = [*dict.fromkeys(each for attempt in attempts for each in questions(attempt))]
-    by_machine: dict[str, list[Question]] = {}
-    for question in asked[:MAX_QUESTIONS]:
-        for name in _machines_for(question, evidence):
-            by_machine.setdefault(name, []).append(question)
+    by_machine = _questions_by_machine(attempts, evidence)
 
     async def ask(name: str) -> Sequence[Sequence[Reason]] | None:
         return await ask_machine(
             name, status, transport, lambda node: node.reasons(by_machine[name])
         )
 
-    answered = await asyncio.gather(*map(ask, by_machine))
-    found: dict[Question, list[tuple[str, Reason]]] = {}
-    for (name, own), response in zip(by_machine.items(), answered, strict=True):
-        for question, reasons in zip(own, response or (), strict=False):
-            found.setdefault(question, []).extend((name, each) for each in reasons)
-    return evidence.with_facts(reasons=found)
+    responses = await asyncio.gather(*map(ask, by_machine))
+    answers: dict[Question, list[tuple[str, Reason]]] = {}
+    for name, response in zip(by_machine, responses, strict=True):
+        for question, reasons in zip(by_machine[name], response or (), strict=False):
+            answers.setdefault(question, []).extend((name, reason) for reason in reasons)
+    return evidence.with_facts(reasons=answers)
+
+
+def _questions_by_machine(
+    attempts: Iterable[Attempt], evidence: Evidence
+) -> dict[str, list[Question]]:
+    raised: list[Question] = []
+    for attempt in attempts:
+        raised += questions(attempt)
+    by_machine: dict[str, list[Question]] = {}
+    for question in list(dict.fromkeys(raised))[:MAX_QUESTIONS]:
+        for name in _machines_for(question, evidence):
+            by_machine.setdefault(name, []).append(question)
+    return by_machine
 
 
 def _machines_for(question: Question, evidence: Evidence) -> list[str]:
-    routers = (each.name for each in evidence.topology.of_kind("router"))
+    """Return the responding machines that are most likely to know the answer to a question."""
+    routers = [router.name for router in evidence.topology.of_kind("router")]
     owner = machine_with(evidence, question.address)
     names = dict.fromkeys((*question.path, owner, *routers, *evidence.nodes))
-    return [name for name in names if name in evidence.nodes][:MAX_MACHINES_ASKED]
+    responding = [name for name in names if name in evidence.nodes]
+    return responding[:MAX_MACHINES_ASKED]
 
 
 async def ask_machine(
@@ -76,9 +92,12 @@ async def ask_machine(
     call: Callable[[NodeClient], Awaitable[T]],
 ) -> T | None:
     """Return a machine's response; None if it has just failed, or runs an earlier release."""
-    for control in (each["control"] for each in machines_of(status) if each["name"] == name):
+    for machine in machines_of(status):
+        if machine["name"] != name:
+            continue
         with contextlib.suppress(PodwireError, TimeoutError):
-            async with asyncio.timeout(2 * HANGING_AFTER_S), NodeClient(control, transport) as node:
+            client = NodeClient(machine["control"], transport)
+            async with asyncio.timeout(2 * HANGING_AFTER_S), client as node:
                 return await call(node)
     return None
 
@@ -86,20 +105,21 @@ async def ask_machine(
 async def dns_reviews(
     evidence: Evidence, status: ClusterStatus, transport: Connector, attempt: Attempt | None = None
 ) -> dict[str, DnsReview]:
-    """Return the reviews by pod: of the name of an attempt, or else of all Services."""
-    found: dict[str, DnsReview] = {}
+    """Return each DNS pod's review of the name of an attempt, or else of all Services."""
+    reviews: dict[str, DnsReview] = {}
 
     async def ask(pod: Object, request: DnsRequest) -> None:
-        name, key = machine_of(pod["spec"].get("nodeName", ""), evidence), key_of(pod)
-        if name in evidence.nodes:
-            review = await ask_machine(
-                name, status, transport, lambda node: node.review_dns(key, request)
-            )
-            if review:
-                found[name_of(pod)] = review
+        name = machine_of(pod["spec"].get("nodeName", ""), evidence)
+        if name not in evidence.nodes:
+            return
+        review = await ask_machine(
+            name, status, transport, lambda node: node.review_dns(key_of(pod), request)
+        )
+        if review:
+            reviews[name_of(pod)] = review
 
-    await asyncio.gather(*(ask(*each) for each in _requests(evidence, attempt)))
-    return dict(sorted(found.items()))
+    await asyncio.gather(*(ask(pod, request) for pod, request in _dns_requests(evidence, attempt)))
+    return dict(sorted(reviews.items()))
 
 
 async def with_dns_reviews(
@@ -109,56 +129,80 @@ async def with_dns_reviews(
     if attempt.lookup is None or attempt.lookup.source != "dns":
         return attempt
     reviews = await dns_reviews(evidence, status, transport, attempt)
-    return _attributed(replace(attempt, dns_reviews=reviews), attempt.lookup, evidence)
+    return _with_responder(replace(attempt, dns_reviews=reviews), attempt.lookup, evidence)
 
 
-def _requests(evidence: Evidence, attempt: Attempt | None) -> list[tuple[Object, DnsRequest]]:
-    """Return the pods of cluster DNS, each with what it is asked."""
-    if (service := server.dns_service(evidence)) is None:
+def _dns_requests(evidence: Evidence, attempt: Attempt | None) -> list[tuple[Object, DnsRequest]]:
+    """Return the pods of cluster DNS, each with the request for its review."""
+    service = server.dns_service(evidence)
+    if service is None:
         return []
-    name, resolvers = "", clients.distinct_resolvers(evidence)
     if attempt and attempt.lookup:
-        pod = evidence.get("Pod", attempt.client.pod, attempt.client.namespace)
-        name, resolvers = attempt.lookup.name, [*filter(None, [clients.resolver_of(pod, evidence)])]
+        name = attempt.lookup.name
+        client = evidence.get("Pod", attempt.client.pod, attempt.client.namespace)
+        own_resolver = clients.resolver_of(client, evidence)
+        resolvers = [own_resolver] if own_resolver else []
+    else:
+        name = ""
+        resolvers = clients.distinct_resolvers(evidence)
+    # DNS serves the addresses of both IP versions.
     origin = evidence.origin or evidence
     request: DnsRequest = {
         "name": name,
-        "resolvers": [each for each in resolvers if clients.asks(each, service)],
-        "services": [_with_only(each, "spec") for each in origin.all("Service")],
-        "slices": [_with_only(each, "endpoints") for each in origin.all("EndpointSlice")],
+        "resolvers": [resolver for resolver in resolvers if clients.asks(resolver, service)],
+        "services": [_with_only(obj, "spec") for obj in origin.all("Service")],
+        "slices": [_with_only(obj, "endpoints") for obj in origin.all("EndpointSlice")],
         "config_map": None,
         "standard": COREFILE,
     }
-    pods = [p for p in selected_pods(service, evidence) if "deletionTimestamp" not in p["metadata"]]
-    return [(p, {**request, "config_map": _config_map(p, evidence)}) for p in pods[:MAX_REPLICAS]]
+    requests: list[tuple[Object, DnsRequest]] = []
+    for pod in selected_pods(service, evidence):
+        if "deletionTimestamp" not in pod["metadata"] and len(requests) < MAX_REPLICAS:
+            requests.append((pod, {**request, "config_map": _config_map(pod, evidence)}))
+    return requests
 
 
 def _with_only(obj: Object, field: str) -> Object:
+    """Return an object with one field and its identity, which keeps the request small."""
     metadata = {key: obj["metadata"].get(key) for key in ("name", "namespace", "labels")}
     return {"metadata": metadata, field: obj.get(field)}
 
 
 def _config_map(pod: Object, evidence: Evidence) -> Object | None:
-    names = (dig(each, "configMap", "name") for each in items(pod, "spec", "volumes"))
-    found = (evidence.get("ConfigMap", name, NAMESPACE) for name in names if name)
-    return next((each for each in found if dig(each, "data", "Corefile") is not None), None)
+    """Return the ConfigMap with a Corefile that a pod mounts, or None."""
+    for volume in items(pod, "spec", "volumes"):
+        name = dig(volume, "configMap", "name")
+        if not name:
+            continue
+        config_map = evidence.get("ConfigMap", name, NAMESPACE)
+        if dig(config_map, "data", "Corefile") is not None:
+            return config_map
+    return None
 
 
-def _attributed(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Attempt:
+def _with_responder(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Attempt:
     """Add the replica and the plugin that answered to the lookup of an attempt."""
     pods = evidence.of_version(evidence.versions[0]).pods_by_address
-    queries = (each for each in attempt.made_for("lookup") if not each.failed)
-    reached = [name_of(pods[each.endpoint]) for each in queries if each.endpoint in pods]
-    is_answered = lookup.error not in UNANSWERED
+    reached = []
+    for query in attempt.made_for("lookup"):
+        if not query.failed and query.endpoint in pods:
+            reached.append(name_of(pods[query.endpoint]))
+    if not reached and lookup.error in UNANSWERED:
+        return attempt
     # The resolver's own queries may have reached another replica than the traced one.
-    for name in (*reached, *attempt.dns_reviews) if reached or is_answered else ():
+    for name in (*reached, *attempt.dns_reviews):
         answer = dig(attempt.dns_reviews.get(name), "answer")
-        if answer and (
-            answer["upstream"]
-            or (lookup.error and answer["error"])
-            or {*lookup.addresses} & {*answer["addresses"]}
-        ):
+        if answer and _is_consistent(answer, lookup):
             question = answer["question"] if lookup.error else lookup.question
-            by = answer["answered_by"]
-            return replace(attempt, lookup=replace(lookup, question=question, replica=name, by=by))
+            lookup = replace(lookup, question=question, replica=name, by=answer["answered_by"])
+            return replace(attempt, lookup=lookup)
     return attempt
+
+
+def _is_consistent(answer: Object, lookup: Lookup) -> bool:
+    """Return whether the result of a lookup can have come from a replica with this answer."""
+    if answer["upstream"]:
+        return True  # the review does not know what the upstream server returns
+    if lookup.error and answer["error"]:
+        return True
+    return not set(lookup.addresses).isdisjoint(answer["addresses"])

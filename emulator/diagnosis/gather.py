@@ -1,11 +1,15 @@
-"""Collects the ``Evidence`` of a running cluster from its API server and its nodes."""
+"""Collects the ``Evidence`` of a running cluster from its API server and its nodes.
+
+All components are read concurrently.  One that does not respond is no error: its silence is part of
+the evidence.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
@@ -24,7 +28,7 @@ from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Awaitable, Mapping, Sequence
 
     from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.diagnosis.core.evidence import Object
@@ -57,7 +61,15 @@ RESOURCES: Final = (
 )
 # Every pod has these events for an hour, and no finding depends on them.
 _ROUTINE_EVENTS: Final = ("Scheduled", "Pulling", "Pulled", "Created", "Started")
-FIELD_SELECTORS: Final = {resource.EVENTS: ",".join(f"reason!={each}" for each in _ROUTINE_EVENTS)}
+FIELD_SELECTORS: Final = {resource.EVENTS: ",".join(f"reason!={name}" for name in _ROUTINE_EVENTS)}
+
+
+class _ApiState(NamedTuple):
+    """The API's objects by kind; or none, the reason, and the failure of TLS if it is one."""
+
+    objects: dict[str, Sequence[Object]]
+    error: str = ""
+    tls_failure: TlsFailure | None = None
 
 
 def why_down(component: ComponentStatus) -> str:
@@ -85,8 +97,10 @@ async def gather(
 
     async def state_of(machine: ComponentStatus) -> NodeState | str:
         """Return the state of a machine, or the reason why it does not respond."""
-        if found := why_down(machine) or known.get(machine["name"]):
-            return found
+        if why := why_down(machine):
+            return why
+        if state := known.get(machine["name"]):
+            return state
         try:
             client = NodeClient(machine["control"], transport)
             async with slots, asyncio.timeout(timeout_s), client as node:
@@ -99,14 +113,15 @@ async def gather(
         except PodwireError as error:
             return str(error)
 
-    (objects, api_error, tls_failure), states = await asyncio.gather(
-        _objects(api, status, timeout_s), asyncio.gather(*map(state_of, machines))
+    api_state, states = await asyncio.gather(
+        _read_api(api, status, timeout_s), asyncio.gather(*map(state_of, machines))
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
-    logs = await dns_logs(api, objects.get("Pod", ()))
-    evidence = evidence_of(await with_all_faults(status), named, objects, api_error, logs)
+    logs = await dns_logs(api, api_state.objects.get("Pod", ()))
+    with_faults = await with_all_faults(status)
+    evidence = evidence_of(with_faults, named, api_state.objects, api_state.error, logs)
     reviews = await dns_reviews(evidence, status, transport)
-    return evidence.with_facts(dns_reviews=reviews, api_tls_failure=tls_failure)
+    return evidence.with_facts(dns_reviews=reviews, api_tls_failure=api_state.tls_failure)
 
 
 def evidence_of(
@@ -120,85 +135,124 @@ def evidence_of(
 
     ``states`` has each machine's state, or why it does not respond.
     """
-    components = [status["controlplane"], status["etcd"], *machines_of(status)]
-    stopped = {each["name"]: "its process was stopped" for each in status.get("stopped", ())}
-    named, versions = {**states, **stopped}.items(), versions_of(status)
-    ranges = {
+    nodes, silent = _split_states(status, states)
+    slow, healable, hosts = {}, set(), {}
+    for component in (status["controlplane"], status["etcd"], *machines_of(status)):
+        name = component["name"]
+        if component.get("pause_s"):
+            slow[name] = component["pause_s"]
+        if component.get("fault"):
+            healable.add(name)
+        if "machine" in component:
+            hosts[name] = component["machine"]
+    versions = versions_of(status)
+    cidrs = {
         4: (status.get("pod_cidr") or "", status.get("service_cidr") or ""),
         6: (status.get("pod_cidr6", ""), status.get("service_cidr6", "")),
     }
+    pod_cidr, service_cidr = cidrs[4]
+    # A cluster with only IPv4 needs no view of each version.
+    ranges = {}
+    if 6 in versions:
+        ranges = {version: cidrs[version] for version in versions}
     first_port, _, last_port = status.get("node_port_range", "30000-32767").partition("-")
-    return Evidence(
+    evidence = Evidence(
         node_ports=range(int(first_port), int(last_port) + 1),
         network=status["network"],
-        pod_cidr=ranges[4][0],
-        service_cidr=ranges[4][1],
-        ranges={version: ranges[version] for version in versions if 6 in versions},
+        pod_cidr=pod_cidr,
+        service_cidr=service_cidr,
+        ranges=ranges,
         topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
         objects=objects,
         api_error=api_error,
         dns_logs=logs,
-        nodes={name: state for name, state in named if not isinstance(state, str)},
-        slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
-        healable=frozenset(each["name"] for each in components if each.get("fault")),
-        network_groups=frozenset(each.group for each in _own_resources(status)),
+        nodes=nodes,
+        silent=silent,
+        slow=slow,
+        healable=frozenset(healable),
+        network_groups=frozenset(kind.group for kind in _own_resources(status)),
         is_supervised=status["supervisor"] is not None,
-        hosts={each["name"]: each["machine"] for each in components if "machine" in each},
-        lost={each["name"]: each["lost"] for each in status.get("machines", ()) if each["lost"]},
-        silent={name: state for name, state in named if isinstance(state, str)},
-    ).of_version(versions[0])
+        hosts=hosts,
+        lost={host["name"]: host["lost"] for host in status.get("machines", ()) if host["lost"]},
+    )
+    return evidence.of_version(versions[0])
+
+
+def _split_states(
+    status: ClusterStatus, states: Mapping[str, NodeState | str]
+) -> tuple[dict[str, NodeState], dict[str, str]]:
+    """Return the states of the machines that respond, and the reasons for the silent ones."""
+    all_states = dict(states)
+    for component in status.get("stopped", ()):
+        all_states[component["name"]] = "its process was stopped"
+    nodes, silent = {}, {}
+    for name, state in all_states.items():
+        if isinstance(state, str):
+            silent[name] = state
+        else:
+            nodes[name] = state
+    return nodes, silent
 
 
 def versions_of(status: ClusterStatus) -> tuple[int, ...]:
     """Return the IP versions of pods and Services, the primary one first."""
-    primary, other = (6, 4) if status.get("primary_family") == "ipv6" else (4, 6)
-    return (primary, other) if status.get("ip_family") == "dual" else (primary,)
+    both = (6, 4) if status.get("primary_family") == "ipv6" else (4, 6)
+    if status.get("ip_family") == "dual":
+        return both
+    return both[:1]
 
 
-async def _objects(
-    api: RestClient, status: ClusterStatus, timeout_s: float
-) -> tuple[dict[str, Sequence[Object]], str, TlsFailure | None]:
-    """Return the objects by kind, or none, the reason and any failure of TLS."""
+async def _read_api(api: RestClient, status: ClusterStatus, timeout_s: float) -> _ApiState:
+    """Read the API's objects, or find out why that is not possible."""
     # An API server that hangs would delay the result by a minute.
     if why := why_down(status["controlplane"]):
-        return {}, why, None
-    custom = _own_resources(status)
+        return _ApiState({}, error=why)
+    own_resources = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
-            addons = await addon_resources(api, {each.group for each in custom})
-            custom = (*custom, *metallb.RESOURCES, *addons)
-            lists = await asyncio.gather(
-                *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
-                api.list(resource.CONFIGMAPS, "kube-system"),
-                *(list_if_defined(api, each) for each in custom),
-            )
+            return _ApiState(await _list_objects(api, own_resources))
     except TimeoutError:
-        return {}, f"the API server has not responded for {timeout_s:.0f} s", None
+        return _ApiState({}, error=f"the API server has not responded for {timeout_s:.0f} s")
     except ApiUnreachableError as error:
-        return {}, str(error), error.tls_failure
+        return _ApiState({}, error=str(error), tls_failure=error.tls_failure)
     except (PodwireError, OSError) as error:
-        return {}, str(error), None
-    kinds = [each.kind for each in (*RESOURCES, resource.CONFIGMAPS)]
-    kinds += [f"{each.kind}.{each.group}" for each in custom]
-    objects: dict[str, Sequence[Object]] = {
-        kind: found.items for kind, found in zip(kinds, lists, strict=True) if found
-    }
-    return objects, "", None
+        return _ApiState({}, error=str(error))
+
+
+async def _list_objects(
+    api: RestClient, own_resources: Sequence[resource.Resource]
+) -> dict[str, Sequence[Object]]:
+    """List all kinds that diagnosis needs, under their keys in ``Evidence.objects``."""
+    addons = await addon_resources(api, {kind.group for kind in own_resources})
+    calls: list[tuple[str, Awaitable[ObjectList | None]]] = []
+    for kind in RESOURCES:
+        calls.append((kind.kind, api.list(kind, field_selector=FIELD_SELECTORS.get(kind, ""))))
+    calls.append((resource.CONFIGMAPS.kind, api.list(resource.CONFIGMAPS, "kube-system")))
+    for kind in (*own_resources, *metallb.RESOURCES, *addons):
+        calls.append((f"{kind.kind}.{kind.group}", list_if_defined(api, kind)))
+    lists = await asyncio.gather(*(call for _, call in calls))
+    objects: dict[str, Sequence[Object]] = {}
+    for (key, _), listed in zip(calls, lists, strict=True):
+        if listed:
+            objects[key] = listed.items
+    return objects
 
 
 def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:
     """Return the custom resources of the cluster's pod network."""
-    return networks.find(status["network"]).custom_resources() if status["network"] else ()
+    if not status["network"]:
+        return ()
+    return networks.find(status["network"]).custom_resources()
 
 
 async def addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
     """Return the served kinds of Gateway API, and those of policies that are not enforced."""
-    return [
-        each
-        for each, _ in (await discover(api)).served
-        if is_gateway_kind(each.group, each.kind)
-        or is_unenforced_policy(each.group, each.kind, own_groups)
-    ]
+    addons = []
+    for served, _ in (await discover(api)).served:
+        group, kind = served.group, served.kind
+        if is_gateway_kind(group, kind) or is_unenforced_policy(group, kind, own_groups):
+            addons.append(served)
+    return addons
 
 
 async def list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectList | None:
@@ -212,14 +266,20 @@ async def list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectL
 async def dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
     """Return the ends of the logs of the DNS pods that are not ready."""
     logs = {}
-    for pod in pods:
-        meta, containers = pod["metadata"], pod.get("status", {}).get("containerStatuses", ())
-        is_dns = (meta.get("labels") or {}).get("k8s-app") == "kube-dns"
-        if is_dns and not all(each["ready"] for each in containers):
-            path = resource.PODS.path(meta["namespace"], meta["name"], "log")
-            with contextlib.suppress(PodwireError, OSError):
-                async with asyncio.timeout(LOG_TIMEOUT_S):
-                    response = await api.raw("GET", path, params={"tailLines": str(LOG_LINES)})
-                if response.status == HTTPStatus.OK:
-                    logs[meta["name"]] = response.body.decode(errors="replace")
+    for pod in filter(_is_unready_dns_pod, pods):
+        metadata = pod["metadata"]
+        path = resource.PODS.path(metadata["namespace"], metadata["name"], "log")
+        with contextlib.suppress(PodwireError, OSError):
+            async with asyncio.timeout(LOG_TIMEOUT_S):
+                response = await api.raw("GET", path, params={"tailLines": str(LOG_LINES)})
+            if response.status == HTTPStatus.OK:
+                logs[metadata["name"]] = response.body.decode(errors="replace")
     return logs
+
+
+def _is_unready_dns_pod(pod: Object) -> bool:
+    labels = pod["metadata"].get("labels") or {}
+    if labels.get("k8s-app") != "kube-dns":
+        return False
+    containers = pod.get("status", {}).get("containerStatuses", ())
+    return not all(container["ready"] for container in containers)

@@ -1,4 +1,9 @@
-"""Diagnoses a running cluster, without the findings that vanish as it converges."""
+"""Diagnoses a running cluster, without the findings that vanish as it converges.
+
+A cluster that has just been changed has faults for a moment: a route that is not installed yet, or
+a pod that is not an endpoint yet.  So ``settled_findings`` looks twice, and reports such a finding
+only if it has lasted.  A failed machine, link, firewall or daemon needs no second look.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +33,7 @@ if TYPE_CHECKING:
 SETTLE_S: Final = 1.0
 # With more machines, the second look reads only those that the findings name.
 MAX_MACHINES_READ_TWICE: Final = 40
+# These follow from lost packets that a trace does not see: those of a daemon or of a kubelet.
 _OF_OTHER_TRAFFIC: Final = (
     FindingKind.SESSION_DOWN,
     FindingKind.POD_PROBE,
@@ -44,13 +50,16 @@ async def settled_findings(
     status = await fetch_status()
     evidence = await gather(api, status, transport, lean=True)
     first = await findings_of(evidence, status, transport)
-    problems = [each for each in first if not each.is_note]
-    if causes.lasting(problems, ()) == problems:
+    problems = [finding for finding in first if not finding.is_note]
+    may_be_transient = causes.lasting(problems, ()) != problems
+    if not may_be_transient:
         return first, evidence
     await asyncio.sleep(SETTLE_S)
-    status, known = await fetch_status(), _uninvolved(evidence, problems)
+    status = await fetch_status()
+    known = _uninvolved(evidence, problems)
     evidence = await gather(api, status, transport, known=known, lean=True)
-    return causes.lasting(await findings_of(evidence, status, transport), first), evidence
+    second = await findings_of(evidence, status, transport)
+    return causes.lasting(second, first), evidence
 
 
 async def findings_of(
@@ -58,42 +67,75 @@ async def findings_of(
 ) -> list[Finding]:
     """Return the findings and notes of one look: check the state, and follow flows through it."""
     failures, errors = await walk(status, transport, planned_flows(evidence))
-    if lost := outcomes.losses(failures, evidence):
+    lost = outcomes.losses(failures, evidence)
+    if lost:
         evidence = await with_reasons(evidence, lost, status, transport)
-    notes = [outcomes.unchecked(*each) for each in errors.items() if each[0] in evidence.nodes]
-    return [*outcomes.with_outcomes(lost, evidence), *notes]
+    findings = outcomes.with_outcomes(lost, evidence)
+    for machine, error in errors.items():
+        # A machine that did not respond at all has its own finding.
+        if machine in evidence.nodes:
+            findings.append(outcomes.unchecked(machine, error))
+    return findings
 
 
 async def underlying(
-    finding: Finding, way: set[str], evidence: Evidence, status: ClusterStatus, transport: Connector
+    finding: Finding,
+    passed: set[str],
+    evidence: Evidence,
+    status: ClusterStatus,
+    transport: Connector,
 ) -> Finding:
-    """Return the kernel's fault that explains a finding of a trace, or else ``finding``.
+    """Return the fault of a kernel or link that explains a finding of a trace, or else ``finding``.
 
-    It fails a session or a kubelet's probe, or for an unknown cause, it is on the probes' ``way``.
+    A failed session or kubelet's probe can result from lost packets that the trace did not see.
+    So the flows from the finding's machines are walked.  For a finding with an unknown cause,
+    ``passed`` takes their place: the names of the machines and pods that the probes have met.
     """
-    pod = evidence.get(*finding.subject) if finding.subject.kind == "Pod" else None
-    node = machine_of(pod["spec"].get("nodeName", ""), evidence) if pod else ""
-    ends = {node} if node else {finding.node, finding.peer}
-    if finding.depth is Depth.UNKNOWN and way:
-        ends = way
-    elif finding.kind not in _OF_OTHER_TRAFFIC:
+    if finding.depth is Depth.UNKNOWN and passed:
+        machines = passed
+    elif finding.kind in _OF_OTHER_TRAFFIC:
+        machines = _machines_of(finding, evidence)
+    else:
         return finding
-    flows = [each for each in planned_flows(evidence) if each.node in ends]
+    flows = [flow for flow in planned_flows(evidence) if flow.node in machines]
     failures, _ = await walk(status, transport, flows)
     lost = outcomes.losses(failures, evidence)
-    for each in outcomes.with_outcomes(lost, evidence.origin or evidence):
-        is_own = each.subject.name in ends if each.subject.kind == "Pod" else each.node in ends
-        if finding.kind == FindingKind.POD_PROBE:
-            is_own = each.subject == finding.subject and each.kind != FindingKind.MTU
-            is_own |= any(finding.problem in effect for effect in each.effects)
-        if is_own and each.depth <= Depth.KERNEL and not each.is_note:
-            return each if finding.depth is Depth.UNKNOWN else with_effect(each, finding.cause)
+    for fault in outcomes.with_outcomes(lost, evidence.origin or evidence):
+        if fault.depth > Depth.KERNEL or fault.is_note or not _concerns(fault, finding, machines):
+            continue
+        if finding.depth is Depth.UNKNOWN:
+            return fault
+        return with_effect(fault, finding.cause)
     return finding
 
 
+def _machines_of(finding: Finding, evidence: Evidence) -> set[str]:
+    """Return the node of the pod that a finding is about, or else the two ends of its session."""
+    if finding.subject.kind == "Pod" and (pod := evidence.get(*finding.subject)):
+        node = machine_of(pod["spec"].get("nodeName", ""), evidence)
+        if node:
+            return {node}
+    return {finding.node, finding.peer}
+
+
+def _concerns(fault: Finding, finding: Finding, machines: set[str]) -> bool:
+    """Return whether a fault is at a place where it can have caused a finding of a trace."""
+    if finding.kind == FindingKind.POD_PROBE:
+        # A kubelet's probe is too small for an MTU to matter.
+        is_in_pod = fault.subject == finding.subject and fault.kind != FindingKind.MTU
+        return is_in_pod or any(finding.problem in effect for effect in fault.effects)
+    if fault.subject.kind == "Pod":
+        return fault.subject.name in machines
+    return fault.node in machines
+
+
 def _uninvolved(evidence: Evidence, findings: list[Finding]) -> dict[str, NodeState]:
-    """Return the states that need no second look."""
-    if len(evidence.nodes) <= MAX_MACHINES_READ_TWICE or not all(each.node for each in findings):
+    """Return the states of the machines that need no second look."""
+    if len(evidence.nodes) <= MAX_MACHINES_READ_TWICE:
         return {}
-    named = {name for each in findings for name in (each.node, each.peer)}
-    return {name: state for name, state in evidence.nodes.items() if name not in named}
+    involved: set[str] = set()
+    for finding in findings:
+        if not finding.node:
+            return {}  # it may depend on any machine
+        involved.update((finding.node, finding.peer))
+    return {name: state for name, state in evidence.nodes.items() if name not in involved}

@@ -1,9 +1,14 @@
-"""``podwire trace --matrix``: probes between all pods of a namespace, or between all nodes."""
+"""``podwire trace --matrix``: probes between all pods of a namespace, or between all nodes.
+
+Each source sends one probe to each target, and no steps are recorded.  ``core/matrix.py`` chooses
+the columns and renders the result.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import addresses_of, check_node, machines_of
@@ -34,6 +39,22 @@ MAX_PARALLEL: Final = 8
 TIMEOUT_S: Final = 3.0
 
 
+class _Source(NamedTuple):
+    """A pod or machine that sends the probes of one row from the machine ``node``."""
+
+    name: str
+    node: str
+    ip: str
+
+
+class _Axes(NamedTuple):
+    """The rows and columns of a matrix, and notes on what they omit."""
+
+    sources: list[_Source]
+    targets: list[Column]
+    notes: list[str]
+
+
 async def trace_matrix(
     api: RestClient,
     status: ClusterStatus,
@@ -49,65 +70,98 @@ async def trace_matrix(
     Without a ``version``, the probes have the cluster's primary IP version.
     """
     version = version or versions_of(status)[0]
+    # Machines have IPv4 addresses in every cluster.
     if version not in versions_of(status) and not (nodes and version == 4):
         raise UsageError(f"the cluster has no IPv{version}; start one with '--ip-family dual'")
-    machines = {each["name"]: each for each in machines_of(status)}
-    is_supervised = status["supervisor"] is not None
-    notes = []
     if nodes:
-        addresses = addresses_of(status).items()
-        sources = [(name, name, ip) for name, own in addresses for ip in only(own, version)]
-        targets = [Column(name, (ip,), 0) for name, _, ip in sources]
+        axes = _machine_axes(status, version)
     else:
-        if why := why_down(status["controlplane"]):
-            raise PodwireError(f"only nodes can be traced: {why}")
-        kinds = SERVICES, ENDPOINTSLICES, PODS
-        lists = await asyncio.gather(*(api.list(each, namespace) for each in kinds))
-        objects = {kind.kind: each.items for kind, each in zip(kinds, lists, strict=True)}
-        evidence = Evidence(objects=objects_in(objects, version))
-        if not (pods := [*filter(is_running, evidence.all("Pod"))]):
-            raise UsageError(f"namespace {namespace!r} has no running pods")
-        if idle := len(objects["Pod"]) - len(pods):
-            notes.append(f"pods that are not running are omitted: {idle}")
-        machine = Targets(api, status, namespace).machine
-        sources = [(name_of(e), machine(e["spec"]["nodeName"]), e["status"]["podIP"]) for e in pods]
-        services = [each for each in evidence.all("Service") if each["spec"].get("clusterIP")]
-        served = [each for each in services if version in service_versions(each)]
-        if others := len(services) - len(served):
-            notes.append(f"Services without IPv{version} are omitted: {others}")
-        targets = list(columns(served, pods, evidence))
-    for what, count, limit in (
-        ("sources", len(sources), MAX_SOURCES),
-        ("targets", len(targets), MAX_TARGETS),
-    ):
-        if count > limit:
-            notes.append(f"only the first {limit} of {count} {what} were probed")
-    sources, targets = sources[:MAX_SOURCES], targets[:MAX_TARGETS]
-    turns = asyncio.Semaphore(MAX_PARALLEL)
+        axes = await _pod_axes(api, status, namespace, version)
+    sources, targets, notes = _within_limits(axes)
+    machines = {machine["name"]: machine for machine in machines_of(status)}
+    is_supervised = status["supervisor"] is not None
+    slots = asyncio.Semaphore(MAX_PARALLEL)
 
-    async def row(name: str, node: str, ip: str) -> dict[str, str]:
+    async def row(source: _Source) -> dict[str, str]:
         try:
-            if node not in machines:
-                raise PodwireError(f"{node} is not a machine of this cluster")
-            async with turns:
-                await check_node(machines[node], transport, is_supervised=is_supervised)
-                async with NodeClient(machines[node]["control"], transport) as client:
-                    return await _row(client, ip, targets, timeout_s or TIMEOUT_S)
+            machine = machines.get(source.node)
+            if machine is None:
+                raise PodwireError(f"{source.node} is not a machine of this cluster")
+            async with slots:
+                await check_node(machine, transport, is_supervised=is_supervised)
+                async with NodeClient(machine["control"], transport) as client:
+                    return await _probe_row(client, source.ip, targets, timeout_s or TIMEOUT_S)
         except OutdatedNodeError:
             raise
         except PodwireError as error:
-            notes.append(f"{name} sent nothing: {error}")
-            return {each.label: "not-sent" for each in targets}
+            notes.append(f"{source.name} sent nothing: {error}")
+            return {target.label: "not-sent" for target in targets}
 
-    rows = await asyncio.gather(*(row(*each) for each in sources))
-    names = tuple(name for name, _, _ in sources)
-    labels = tuple(each.label for each in targets)
+    rows = await asyncio.gather(*map(row, sources))
+    names = tuple(source.name for source in sources)
+    labels = tuple(target.label for target in targets)
     return Matrix(names, labels, dict(zip(names, rows, strict=True)), tuple(notes))
 
 
-async def _row(
+def _machine_axes(status: ClusterStatus, version: int) -> _Axes:
+    """Return the axes for pings between all machines."""
+    axes = _Axes(sources=[], targets=[], notes=[])
+    for name, addresses in addresses_of(status).items():
+        for ip in only(addresses, version):
+            axes.sources.append(_Source(name, node=name, ip=ip))
+            axes.targets.append(Column(name, (ip,), port=0))
+    return axes
+
+
+async def _pod_axes(api: RestClient, status: ClusterStatus, namespace: str, version: int) -> _Axes:
+    """Return the axes for probes from the running pods of a namespace to its Services and pods."""
+    if why := why_down(status["controlplane"]):
+        raise PodwireError(f"only nodes can be traced: {why}")
+    kinds = SERVICES, ENDPOINTSLICES, PODS
+    lists = await asyncio.gather(*(api.list(kind, namespace) for kind in kinds))
+    objects = {kind.kind: listed.items for kind, listed in zip(kinds, lists, strict=True)}
+    evidence = Evidence(objects=objects_in(objects, version))
+    notes = []
+
+    pods = list(filter(is_running, evidence.all("Pod")))
+    if not pods:
+        raise UsageError(f"namespace {namespace!r} has no running pods")
+    if not_running := len(objects["Pod"]) - len(pods):
+        notes.append(f"pods that are not running are omitted: {not_running}")
+    names = Targets(api, status, namespace)
+    sources = []
+    for pod in pods:
+        node = names.machine(pod["spec"]["nodeName"])
+        sources.append(_Source(name_of(pod), node, pod["status"]["podIP"]))
+
+    services = [service for service in evidence.all("Service") if service["spec"].get("clusterIP")]
+    served = [service for service in services if version in service_versions(service)]
+    if of_other_version := len(services) - len(served):
+        notes.append(f"Services without IPv{version} are omitted: {of_other_version}")
+    return _Axes(sources, list(columns(served, pods, evidence)), notes)
+
+
+def _within_limits(axes: _Axes) -> _Axes:
+    """Cut off the rows and columns beyond the limits, and add notes about them."""
+    notes = list(axes.notes)
+    if len(axes.sources) > MAX_SOURCES:
+        notes.append(f"only the first {MAX_SOURCES} of {len(axes.sources)} sources were probed")
+    if len(axes.targets) > MAX_TARGETS:
+        notes.append(f"only the first {MAX_TARGETS} of {len(axes.targets)} targets were probed")
+    return _Axes(axes.sources[:MAX_SOURCES], axes.targets[:MAX_TARGETS], notes)
+
+
+async def _probe_row(
     node: NodeClient, ip: str, targets: Sequence[Column], timeout_s: float
 ) -> dict[str, str]:
-    plans = [await node.probe_plan(ip, to, each.port) for each in targets for to in each.addresses]
+    """Probe all addresses of all targets concurrently, and return each target's verdict."""
+    plans = []
+    for target in targets:
+        for address in target.addresses:
+            plans.append(await node.probe_plan(ip, address, target.port))
     results = map(result_of, await node.probe_all(plans, timeout_s))
-    return {each.label: verdict([next(results) for _ in each.addresses]) for each in targets}
+    row = {}
+    for target in targets:
+        own_results = list(islice(results, len(target.addresses)))
+        row[target.label] = verdict(own_results)
+    return row

@@ -1,4 +1,10 @@
-"""Sends probes from one client, and collects their steps from the machines."""
+"""Sends probes from one client, and collects their steps from the machines.
+
+A machine records the steps of a probe only if it has been *armed* with that probe beforehand.  In a
+small cluster all machines are armed.  In a large one, ``Sender`` begins with the client's machine
+and the routers.  If the steps show that a probe went to a machine that was not armed, that machine
+is included and the probes are sent again.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +12,7 @@ import asyncio
 import contextlib
 import copy
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
@@ -26,7 +33,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.attempt import Client, Purpose
     from podwire.emulator.diagnosis.core.exchanges import Probed
-    from podwire.emulator.host.control.node_messages import PlannedProbe, Step
+    from podwire.emulator.host.control.node_messages import PlannedProbe, ProbeOutcome, Step
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
 
@@ -45,15 +52,17 @@ class Sender:
 
     def __init__(self, status: ClusterStatus, transport: Connector, client: Client) -> None:
         self.client = client
-        self._machines = {each["name"]: each for each in machines_of(status)}
-        self._topology = Topology.from_json(status.get("topology") or Topology().to_json())
-        self.nics = frozenset(nic.name for m in self._topology.machines for nic in m.interfaces)
-        self.routers = frozenset(each.name for each in self._topology.of_kind("router"))
-        self._owners = {format_ip(ip): each.name for ip, each in self._topology.by_address.items()}
+        self._machines = {machine["name"]: machine for machine in machines_of(status)}
+        topology = Topology.from_json(status.get("topology") or Topology().to_json())
+        self._topology = topology
+        self.nics = _nic_names(topology)
+        self.routers = frozenset(router.name for router in topology.of_kind("router"))
+        self._owners = {format_ip(ip): machine.name for ip, machine in topology.by_address.items()}
         # The real machine of each node, and what is known about the clocks of those machines.
-        self._hosts = {name: each.get("machine", "") for name, each in self._machines.items()}
+        self._hosts = {name: node.get("machine", "") for name, node in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
-        self._transport, self._network = transport, status["network"]
+        self._transport = transport
+        self._network = status["network"]
         self._is_supervised = status["supervisor"] is not None
         self._stack = contextlib.AsyncExitStack()
         self.nodes: dict[str, NodeClient] = {}
@@ -61,8 +70,9 @@ class Sender:
         self.silent: dict[str, str] = {}
 
     async def __aenter__(self) -> Self:
-        is_small = len(self._machines) - len(self.routers) <= MAX_MACHINES_TRACED_FIRST
-        first = [*self._machines.keys() - self.routers] if is_small else [self.client.node]
+        first = [self.client.node]
+        if len(self._machines) - len(self.routers) <= MAX_MACHINES_TRACED_FIRST:
+            first = list(self._machines.keys() - self.routers)
         if len(self.routers) <= MAX_ROUTERS_TRACED_FIRST:
             first += self.routers
         try:
@@ -91,13 +101,15 @@ class Sender:
 
     async def include(self, names: Iterable[str]) -> bool:
         """Record steps on these machines too, given by name or address; True if one is new."""
-        wanted = {each for name in names for each in (name, self._owners.get(name, name))}
-        new = [
-            name
-            for name, machine in self._machines.items()
-            if wanted & {name, machine["ip"]} and name not in self.nodes and name not in self.silent
-        ]
-        await asyncio.gather(*(self._connect(name) for name in new))
+        wanted: set[str] = set()
+        for name in names:
+            wanted.update((name, self._owners.get(name, name)))
+        new = []
+        for name, machine in self._machines.items():
+            is_tried = name in self.nodes or name in self.silent
+            if not is_tried and (name in wanted or machine["ip"] in wanted):
+                new.append(name)
+        await asyncio.gather(*map(self._connect, new))
         return bool(new)
 
     async def _connect(self, name: str) -> None:
@@ -126,51 +138,64 @@ class Sender:
         question: str = "",
         are_alike: bool = False,
     ) -> list[Probed]:
-        """Send a probe to each address and port, of which one can be repeated.
+        """Send a probe to each address and port; ``servers`` may list one several times.
 
-        Probes that ``are_alike`` share the steps of the first one, unless their results differ.
+        Of TCP and ICMP probes that ``are_alike``, only the first is recorded, which is cheaper.  If
+        their results differ after all, they are sent again and each is recorded.
         """
+        shares_steps = are_alike and not udp
         while True:
-            plans = await asyncio.gather(*(self.plan(*each, udp, question) for each in servers))
-            sending = lambda: self.source.probe_all(plans, timeout_s)  # noqa: B023, E731
-            is_shared = are_alike and not udp
-            traced = plans[:1] if is_shared else plans
-            outcomes, steps = await self.record(traced, timeout_s, sending)
-            if is_shared:
-                times = [each.get("round_trip_s", 0.0) for each in outcomes]
-                is_even = max(times) - min(times) < RETRANSMITTED_S
-                # ICMP errors are rate-limited, so after one, a missing answer is no difference.
-                has_icmp = any(step["header"]["protocol"] == "icmp" for step in steps[0])
-                results = {(each["ok"], has_icmp or each["answered"]) for each in outcomes}
-                has_paths = any(step.get("next_hops") for step in steps[0])
-                if not is_even or len(results) > 1 or (has_paths and not outcomes[0]["ok"]):
-                    are_alike = False
-                    continue
-                steps *= len(plans)
-            found = [probed(purpose, *each) for each in zip(plans, outcomes, steps, strict=True)]
-            if is_shared and has_paths:
-                # The others may have taken other next hops.
-                found[1:] = (e._replace(exchange=replace(e.exchange, steps=())) for e in found[1:])
-            if not await self._widen(found):
-                return found
+            planning = [self.plan(address, port, udp, question) for address, port in servers]
+            plans = await asyncio.gather(*planning)
+            recorded = plans[:1] if shares_steps else plans
+            send_all = partial(self.source.probe_all, plans, timeout_s)
+            outcomes, steps = await self.record(recorded, timeout_s, send_all)
+            if not shares_steps:
+                results = zip(plans, outcomes, steps, strict=True)
+                probes = [probed(purpose, *result) for result in results]
+            elif _are_alike(outcomes, steps[0]):
+                probes = _with_shared_steps(purpose, plans, outcomes, steps[0])
+            else:
+                shares_steps = False
+                continue
+            if not await self._include_missing(probes):
+                return probes
 
-    async def _widen(self, found: Sequence[Probed]) -> bool:
+    async def _include_missing(self, probes: Sequence[Probed]) -> bool:
         """Include the machines on which steps may be missing; True if there are any."""
         known = set(self.nodes)
-        if await self.include(step["next_hop"] for each in found for step in each.exchange.steps):
+        next_hops: set[str] = set()
+        for probe in probes:
+            next_hops.update(step["next_hop"] for step in probe.exchange.steps)
+        if await self.include(next_hops):
             await self._include_relays([name for name in self.nodes if name not in known])
             return True
-        lost = [each.exchange.steps for each in found if each.exchange.result == "timeout"]
-        vanished = [steps for steps in lost if not is_dropped(steps)]
-        macs = {step["mac"] for steps in vanished for step in unreceived(steps, self.nics)}
+        macs = self._macs_of_vanished(probes)
         if not macs:
             return False
-        nics = ((each.name, nic) for each in self._topology.machines for nic in each.interfaces)
-        receivers = {name for name, nic in nics if format_mac(nic.mac) in macs}
+        receivers = self._machines_with(macs)
         if await self.include(receivers):
             return True
         # Only a broadcast or a changed MAC address can have reached any machine.
         return len(receivers) < len(macs) and await self.include(self._machines)
+
+    def _macs_of_vanished(self, probes: Sequence[Probed]) -> set[str]:
+        """Return the destination MAC addresses of the probes that were lost without a drop."""
+        macs: set[str] = set()
+        for probe in probes:
+            steps = probe.exchange.steps
+            if probe.exchange.result == "timeout" and not is_dropped(steps):
+                macs.update(step["mac"] for step in unreceived(steps, self.nics))
+        return macs
+
+    def _machines_with(self, macs: set[str]) -> set[str]:
+        """Return the machines that have one of these MAC addresses in the topology."""
+        names = set()
+        for machine in self._topology.machines:
+            for nic in machine.interfaces:
+                if format_mac(nic.mac) in macs:
+                    names.add(machine.name)
+        return names
 
     async def _include_relays(self, names: list[str]) -> None:
         """Include the relays that these machines use, and then the relays of those."""
@@ -185,30 +210,80 @@ class Sender:
     async def record(
         self, plans: Sequence[PlannedProbe], timeout_s: float, send: Callable[[], Awaitable[T]]
     ) -> tuple[T, list[list[Step]]]:
-        """Return the result of ``send``, and the steps of each probe, oldest first."""
+        """Call ``send``, and return its result and the steps of each probe, oldest first."""
         nodes = dict(self.nodes)
         try:
             await asyncio.gather(*(self._arm(name, plans, timeout_s) for name in nodes))
             result = await send()
         finally:
-            parts = await asyncio.gather(
-                *(each.trace_collect_all(plans) for each in nodes.values())
+            # Collecting also disarms a node.
+            by_node = await asyncio.gather(
+                *(node.trace_collect_all(plans) for node in nodes.values())
             )
-        by_probe = zip(*parts, strict=True)
-        return result, [self._in_order([*chain.from_iterable(each)]) for each in by_probe]
+        steps = []
+        for parts_of_probe in zip(*by_node, strict=True):
+            steps.append(self._in_order(chain.from_iterable(parts_of_probe)))
+        return result, steps
 
     async def _arm(self, name: str, plans: Sequence[PlannedProbe], timeout_s: float) -> None:
+        """Make a machine record these probes, and use the call to estimate its clock's offset."""
         clock, host = asyncio.get_running_loop().time, self._hosts[name]
-        asked_at = clock()
-        its_time = await self.nodes[name].trace_arm_all(plans, timeout_s)
-        if host and its_time is not None:
+        sent_at = clock()
+        remote_time = await self.nodes[name].trace_arm_all(plans, timeout_s)
+        if host and remote_time is not None:
             known = self._offsets.get(host, Offset())
-            self._offsets[host] = known.narrowed(asked_at, its_time, clock())
+            self._offsets[host] = known.narrowed(sent_at, remote_time, clock())
 
-    def _in_order(self, steps: Sequence[Step]) -> list[Step]:
-        steps = [earlier_releases.completed_step(each, self._network) for each in steps]
+    def _in_order(self, recorded: Iterable[Step]) -> list[Step]:
+        """Merge the steps that several machines recorded for one probe, oldest first."""
+        steps = [earlier_releases.completed_step(step, self._network) for step in recorded]
         if self._offsets:
-            ordered = in_causal_order(steps, self._hosts, self._offsets, self.nics)
+            steps = in_causal_order(steps, self._hosts, self._offsets, self.nics)
         else:
-            ordered = sorted(steps, key=lambda step: step["at"])
-        return with_directions(ordered, self.routers) if self.routers else ordered
+            steps.sort(key=lambda step: step["at"])
+        if self.routers:
+            return with_directions(steps, self.routers)
+        return steps
+
+
+def _nic_names(topology: Topology) -> frozenset[str]:
+    names: set[str] = set()
+    for machine in topology.machines:
+        names.update(nic.name for nic in machine.interfaces)
+    return frozenset(names)
+
+
+def _has_several_paths(steps: Sequence[Step]) -> bool:
+    """Return whether a probe took a route with several next hops."""
+    return any(step.get("next_hops") for step in steps)
+
+
+def _are_alike(outcomes: Sequence[ProbeOutcome], first_steps: Sequence[Step]) -> bool:
+    """Return whether the steps of the first probe can represent those of all."""
+    times = [outcome.get("round_trip_s", 0.0) for outcome in outcomes]
+    if max(times) - min(times) >= RETRANSMITTED_S:
+        return False
+    # ICMP errors are rate-limited, so after one, a missing answer is no difference.
+    has_icmp = any(step["header"]["protocol"] == "icmp" for step in first_steps)
+    results = {(outcome["ok"], has_icmp or outcome["answered"]) for outcome in outcomes}
+    if len(results) > 1:
+        return False
+    # Probes on different paths can fail for different reasons.
+    return outcomes[0]["ok"] or not _has_several_paths(first_steps)
+
+
+def _with_shared_steps(
+    purpose: Purpose,
+    plans: Sequence[PlannedProbe],
+    outcomes: Sequence[ProbeOutcome],
+    first_steps: Sequence[Step],
+) -> list[Probed]:
+    """Describe probes with the steps of the first one."""
+    probes = []
+    for plan, outcome in zip(plans, outcomes, strict=True):
+        probes.append(probed(purpose, plan, outcome, first_steps))
+    if not _has_several_paths(first_steps):
+        return probes
+    # The others reached the same endpoint, but may have taken other next hops.
+    others = [probe._replace(exchange=replace(probe.exchange, steps=())) for probe in probes[1:]]
+    return [probes[0], *others]

@@ -1,9 +1,23 @@
-"""Finds what the arguments of ``podwire trace`` stand for."""
+"""Finds what the arguments of ``podwire trace`` stand for.
+
+FROM is a machine or a pod.  TO is a URL or ``NAME[:PORT]``, and its name is tried as:
+
+1. ``ingress/NAME``, ``gateway/NAME`` or ``httproute/NAME``, which stand for HTTP requests;
+2. an IP address;
+3. a node, client or router;
+4. ``KIND/NAME``, such as ``svc/web`` or ``deployment/web``;
+5. a pod or a Service: ``web``, ``web.shop`` or ``web.shop.svc.cluster.local``;
+6. another machine of the topology, such as ``etcd``;
+7. in a URL, the host of a Gateway or an Ingress.
+
+Any other name is left to the client's resolver.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import re
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
@@ -65,6 +79,7 @@ _ROUTING: Final = {
 _HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
 # An IPv6 address that is followed by %DEVICE, also in brackets or in a URL.
 _SCOPED: Final = re.compile(r"(\w+://\[|\[)?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*%", re.IGNORECASE)
+# The ExternalName Services that are followed in a row; they can form a cycle.
 MAX_ALIASES: Final = 8
 
 
@@ -72,7 +87,7 @@ class Target(NamedTuple):
     """A destination and the addresses that the API has for it.
 
     ``name`` is what a pod would look up, or "".  ``requests`` are the URLs of an Ingress or a
-    route.  ``servers`` replace the addresses if these have ports of their own.  ``reason`` is why
+    route.  ``servers`` replace the addresses if each has its own port.  ``reason`` is why
     no Gateway serves the target.
     """
 
@@ -104,7 +119,10 @@ class Targets:
         self, api: RestClient, status: ClusterStatus, namespace: str, version: int = 0
     ) -> None:
         """Without a ``version``, an address or a Service decides, and otherwise the cluster."""
-        self._api, self._status, self._namespace = api, status, namespace
+        self._api = api
+        self._status = status
+        self._namespace = namespace
+        # Whether the user has chosen the version, so that a target cannot change it.
         self._is_chosen = bool(version)
         self._machines = addresses_of(status)
         self.version = version or versions_of(status)[0]
@@ -115,14 +133,19 @@ class Targets:
 
     def machine(self, name: str) -> str:
         """Return the machine of a Node, which Kubernetes may call by its address."""
-        machines = machines_of(self._status) if name else ()
-        return next((each["name"] for each in machines if each.get("node_name") == name), name)
+        if not name:
+            return name
+        for machine in machines_of(self._status):
+            if machine.get("node_name") == name:
+                return machine["name"]
+        return name
 
     async def client(self, label: str) -> Client:
         """Return the source, with no address for a pod that has none yet."""
         namespace = self._namespace
-        if own := self._machines.get(node := self.machine(label)):
-            return Client(label, node, own[0], "", namespace, own)
+        node = self.machine(label)
+        if addresses := self._machines.get(node):
+            return Client(label, node, addresses[0], namespace=namespace, addresses=addresses)
         name = await find_pod(self._api, label, namespace)
         pod = await self._get(PODS, name, namespace)
         if pod is None:
@@ -130,9 +153,15 @@ class Targets:
                 f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}"
                 f"{laptop_hint(name)}"
             )
-        node_name = self.machine(pod["spec"].get("nodeName") or "")
-        own = pod_ips(pod)
-        return Client(name, node_name, "".join(own[:1]), name, namespace, own)
+        addresses = pod_ips(pod)
+        return Client(
+            label=name,
+            node=self.machine(pod["spec"].get("nodeName") or ""),
+            ip=addresses[0] if addresses else "",
+            pod=name,
+            namespace=namespace,
+            addresses=addresses,
+        )
 
     async def target(self, label: str, *, udp: bool) -> Target:
         """Return the target; without addresses and a kind, nothing in the API matches it."""
@@ -144,187 +173,217 @@ class Targets:
         if has_scheme(label):
             if udp:
                 raise UsageError("TO: a URL cannot be probed with UDP; use HOST:PORT")
-            url = _url(label)
-            found = await self._find(url, url.host)
-            is_known = found.addresses or found.destination.kind
-            return found if is_known else await self._served(url) or found
+            return await self._url_target(_url(label))
         name, colon, port_text = _split(label)
         if "/" in port_text:
             raise UsageError(f"TO: {port_text!r} is not a port; for a path, use http://{label}")
         port = await self._port(name, port_text) if colon else 0
         if udp and not port:
             raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")
-        transport: Protocol = "udp" if udp else "tcp"
-        wanted = Destination(label, name, port, transport if port else "icmp")
-        kind, slash, _ = name.partition("/")
-        if slash and (routing := _ROUTING.get(kind.lower().partition(".")[0])):
+        wanted = Destination(label, name, port, _protocol(port, udp=udp))
+        if routing_kind := _routing_kind(name):
             if udp:
                 raise UsageError("TO: a Gateway, a route or an Ingress cannot be probed with UDP")
-            return await self._routing(wanted, routing)
+            return await self._routing(wanted, routing_kind)
         return await self._find(wanted, name)
 
+    async def _url_target(self, url: Destination) -> Target:
+        """Return what a URL's host names, or else the Gateway or the Ingress that serves it."""
+        target = await self._find(url, url.host)
+        if target.addresses or target.destination.kind:
+            return target
+        return await self._served(url) or target
+
     async def _find(self, wanted: Destination, name: str) -> Target:
-        if (ip := address_or_none(name)) is not None:
+        """Return the address, machine, workload, pod or Service that a name stands for."""
+        ip = address_or_none(name)
+        if ip is not None:
             if self._is_chosen and ip_version(ip) != self.version:
                 raise UsageError(f"TO: {name} is not an IPv{self.version} address")
             self.version = ip_version(ip)
             return Target(wanted._replace(host=format_ip(ip)), (format_ip(ip),))
-        if addresses := self._machines.get(node := self.machine(name)):
+        node = self.machine(name)
+        if addresses := self._machines.get(node):
             return Target(wanted._replace(kind="Node", name=node), only(addresses, self.version))
         if kind := kind_called(name):
             return await self._of_kind(wanted, kind, name)
         if not _HOST.fullmatch(name):
             return Target(wanted)
-        # NAME, NAME.NAMESPACE, or that followed by svc and the cluster's domain.
-        first, *rest = name.lower().removesuffix(".").split(".")
-        if rest[1:2] in ([], ["svc"]):
-            found = await self._service_or_pod(wanted, first, rest[0] if rest else self._namespace)
-            if found is not None:
-                return found
-        status = self._status
-        machines = Topology.from_json(status["topology"]).by_name if "topology" in status else {}
-        if name in machines:
-            own = [*map(format_ip, machines[machines[name].runs_on or name].addresses)]
-            if not self._is_chosen and not only(own, self.version):
-                self.version = 4
-            if not only(own, self.version):
-                raise UsageError(f"TO: {name} has no IPv{self.version} address")
-            return Target(wanted, only(own, self.version)[:1])
-        return Target(wanted, name=name)
+        if target := await self._by_dns_name(wanted, name):
+            return target
+        return self._other_machine(wanted, name) or Target(wanted, name=name)
+
+    async def _by_dns_name(self, wanted: Destination, dns_name: str) -> Target | None:
+        """Return the Service or pod for NAME, NAME.NAMESPACE or NAME.NAMESPACE.svc[.DOMAIN]."""
+        name, *suffix = dns_name.lower().removesuffix(".").split(".")
+        if not suffix:
+            return await self._service_or_pod(wanted, name, self._namespace)
+        if len(suffix) == 1 or suffix[1] == "svc":
+            return await self._service_or_pod(wanted, name, namespace=suffix[0])
+        return None
+
+    def _other_machine(self, wanted: Destination, name: str) -> Target | None:
+        """Return a server or the gateway, which may have only IPv4; None for any other name."""
+        if "topology" not in self._status:
+            return None
+        machines = Topology.from_json(self._status["topology"]).by_name
+        if name not in machines:
+            return None
+        host = machines[machines[name].runs_on or name]
+        addresses = list(map(format_ip, host.addresses))
+        if not self._is_chosen and not only(addresses, self.version):
+            self.version = 4
+        usable = only(addresses, self.version)
+        if not usable:
+            raise UsageError(f"TO: {name} has no IPv{self.version} address")
+        return Target(wanted, usable[:1])
 
     async def _service_or_pod(
         self, wanted: Destination, name: str, namespace: str
     ) -> Target | None:
+        """Return the Service or the pod with a name; None if there is neither."""
         service = await self._get(SERVICES, name, namespace)
         # The name of both a pod and a Service means the Service in a URL and at its ports.
-        is_served = any(wanted.scheme or e["port"] == wanted.port for e in ports_of(service or {}))
+        ports = ports_of(service or {})
+        is_served = any(wanted.scheme or port["port"] == wanted.port for port in ports)
         if not is_served and (pod := await self._get(PODS, name, namespace)):
-            is_unclear = wanted.scheme or (service and wanted.port)
-            note = f"this is pod {name}; clients cannot reach it by that name" if is_unclear else ""
-            return Target(_of(wanted, "Pod", name, namespace), self._addresses([pod]), note=note)
+            note = ""
+            if wanted.scheme or (service and wanted.port):
+                note = f"this is pod {name}; clients cannot reach it by that name"
+            destination = _standing_for(wanted, "Pod", name, namespace)
+            return Target(destination, self._addresses([pod]), note=note)
         if service is None:
             return None
-        found = await self._service(wanted, service, name, namespace)
-        return found._replace(name=wanted.host)
+        target = await self._service(wanted, service, name, namespace)
+        return target._replace(name=wanted.host)
 
-    async def _of_kind(self, wanted: Destination, kind: Resource, name: str) -> Target:
-        own, namespace = name.partition("/")[2], self._namespace
-        found = await self._existing(kind, name)
+    async def _of_kind(self, wanted: Destination, kind: Resource, reference: str) -> Target:
+        """Return the Service, the pod or the pods of the workload that ``KIND/NAME`` names."""
+        name, namespace = reference.partition("/")[2], self._namespace
+        obj = await self._existing(kind, reference)
         if kind == SERVICES:
-            return await self._service(wanted._replace(host=own), found, own, namespace)
-        pods: Sequence[Object] = [found]
+            return await self._service(wanted._replace(host=name), obj, name, namespace)
+        pods: Sequence[Object] = [obj]
         if kind != PODS:
-            pods = await pods_of(self._api, kind, name, namespace)
-            pods = [each for each in pods if not is_deleting(each)] or pods
+            all_pods = await pods_of(self._api, kind, reference, namespace)
+            pods = [pod for pod in all_pods if not is_deleting(pod)] or all_pods
+            # The diagnosis then explains why one of the pods has no address.
             if not self._addresses(pods):
-                kind, own = PODS, name_of(pods[0])
-        return Target(_of(wanted, kind.kind, own, namespace), self._addresses(pods))
+                kind, name = PODS, name_of(pods[0])
+        return Target(_standing_for(wanted, kind.kind, name, namespace), self._addresses(pods))
 
-    async def _existing(self, kind: Resource, name: str) -> Object:
+    async def _existing(self, kind: Resource, reference: str) -> Object:
         """Return the object ``KIND/NAME``, or raise UsageError."""
-        if (found := await self._get(kind, name.partition("/")[2], self._namespace)) is None:
-            raise UsageError(f"TO: {name!r} not found in namespace {self._namespace!r}")
-        return found
+        obj = await self._get(kind, reference.partition("/")[2], self._namespace)
+        if obj is None:
+            raise UsageError(f"TO: {reference!r} not found in namespace {self._namespace!r}")
+        return obj
 
     def _addresses(self, pods: Sequence[Object]) -> tuple[str, ...]:
-        return only((ip for pod in pods for ip in pod_ips(pod)), self.version)
+        """Return the pods' addresses of this IP version."""
+        addresses: list[str] = []
+        for pod in pods:
+            addresses += pod_ips(pod)
+        return only(addresses, self.version)
 
     async def _service(
         self, wanted: Destination, service: Object, name: str, namespace: str, aliases: int = 0
     ) -> Target:
-        spec, destination = service["spec"], _of(wanted, "Service", name, namespace)
+        """Return a Service's ClusterIP, or the ready endpoints of a headless one.
+
+        ``aliases`` is the number of ExternalName Services that have led to this one.
+        """
+        spec = service["spec"]
+        destination = _standing_for(wanted, "Service", name, namespace)
         if spec.get("type") == "ExternalName":
-            # The API has addresses only if the alias leads to another Service.
-            first, *rest = spec["externalName"].split(".")
-            is_followed = rest[1:2] == ["svc"] and aliases < MAX_ALIASES
-            if is_followed and (other := await self._get(SERVICES, first, rest[0])):
-                found = await self._service(wanted, other, first, rest[0], aliases + 1)
-                return Target(destination, found.addresses, name)
-            return Target(destination, name=name)
-        if not self._is_chosen and service_versions(service)[0] in versions_of(self._status):
-            self.version = service_versions(service)[0]
+            addresses = await self._alias_addresses(wanted, spec["externalName"], aliases)
+            return Target(destination, addresses, name=name)
+        primary_version = service_versions(service)[0]
+        if not self._is_chosen and primary_version in versions_of(self._status):
+            self.version = primary_version
         if not is_headless(service):
             return Target(destination, only(_cluster_ips(spec), self.version))
-        behind = endpoints_of(service, None, await self._slices(service, self.version))
-        return Target(destination, tuple(sorted({each.ip for each in behind if each.ready})))
+        endpoints = endpoints_of(service, None, await self._slices(service, self.version))
+        ready = {endpoint.ip for endpoint in endpoints if endpoint.ready}
+        return Target(destination, tuple(sorted(ready)))
+
+    async def _alias_addresses(
+        self, wanted: Destination, external_name: str, aliases: int
+    ) -> tuple[str, ...]:
+        """Return the addresses for an ExternalName, which the API has only if it is a Service's."""
+        labels = external_name.split(".")
+        if labels[2:3] != ["svc"] or aliases >= MAX_ALIASES:
+            return ()
+        name, namespace = labels[:2]
+        service = await self._get(SERVICES, name, namespace)
+        if not service:
+            return ()
+        target = await self._service(wanted, service, name, namespace, aliases + 1)
+        return target.addresses
+
+    # Ingresses and Gateways
 
     async def _routing(self, wanted: Destination, kind: Resource) -> Target:
-        found = await self._existing(kind, wanted.host)
-        wanted = _of(wanted, kind.kind, name_of(found), self._namespace)._replace(protocol="tcp")
+        """Return the addresses and the URLs of an Ingress, a Gateway or a route."""
+        obj = await self._existing(kind, wanted.host)
+        wanted = _standing_for(wanted, kind.kind, name_of(obj), self._namespace)
+        wanted = wanted._replace(protocol="tcp")
         if kind == INGRESSES:
-            plan = Plan((*external_addresses(found),), (*requests_for(found, wanted.port),))
-            return self._planned(wanted, plan)
-        world = await self.world()
-        found = world.get(kind, self._namespace, wanted.name) or {}
-        return self._planned(wanted, plan_object(world, kind.kind, found, wanted.port))
+            plan = Plan(tuple(external_addresses(obj)), tuple(requests_for(obj, wanted.port)))
+        else:
+            snapshot = await self.gateway_snapshot()
+            obj = snapshot.get(kind, self._namespace, wanted.name) or {}
+            plan = plan_object(snapshot, kind.kind, obj, wanted.port)
+        return self._planned(wanted, plan)
 
     async def _served(self, url: Destination) -> Target | None:
         """Return the Gateway or the Ingress for the host of a URL; one that works comes first."""
-        plan = plan_url(await self.world(), Request(url.port, url.host, url.path))
+        gateway_plan = plan_url(
+            await self.gateway_snapshot(), Request(url.port, url.host, url.path)
+        )
         ingress = ingress_for((await self._api.list(INGRESSES)).items, url.host, url.path)
-        if ingress and (plan is None or plan.reason):
-            url = _of(url, "Ingress", name_of(ingress), namespace_of(ingress))
-            return self._planned(url, Plan((*external_addresses(ingress),)))
-        return plan and self._planned(url._replace(kind=GATEWAYS.kind), plan)
+        if ingress and (gateway_plan is None or gateway_plan.reason):
+            url = _standing_for(url, "Ingress", name_of(ingress), namespace_of(ingress))
+            return self._planned(url, Plan(tuple(external_addresses(ingress))))
+        if gateway_plan is None:
+            return None
+        return self._planned(url._replace(kind=GATEWAYS.kind), gateway_plan)
 
     def _planned(self, wanted: Destination, plan: Plan) -> Target:
+        """Return the target for the addresses and requests of a plan."""
         if plan.addresses and not self._is_chosen:
             self.version = version_of(plan.addresses[0])
         addresses = only(plan.addresses, self.version)
-        host = (*addresses, wanted.name)[0]
-        urls = tuple(
-            Destination(wanted.label, e.host or host, e.port, "tcp", scheme, e.target)._replace(
-                kind=wanted.kind, name=wanted.name, namespace=wanted.namespace, headers=e.headers
+        default_host = addresses[0] if addresses else wanted.name
+        urls = []
+        for scheme, request in plan.requests:
+            url = wanted._replace(
+                host=request.host or default_host,
+                port=request.port,
+                protocol="tcp",
+                scheme=scheme,
+                path=request.target,
+                headers=request.headers,
             )
-            for scheme, e in plan.requests
+            urls.append(url)
+        return Target(
+            destination=urls[0] if urls else wanted,
+            addresses=addresses,
+            requests=tuple(urls),
+            note=plan.note,
+            reason=plan.reason,
         )
-        return Target((*urls, wanted)[0], addresses, "", urls, note=plan.note, reason=plan.reason)
 
-    async def world(self) -> GatewaySnapshot:
+    async def gateway_snapshot(self) -> GatewaySnapshot:
         """Read the objects that decide how Gateways route; only two lists if there are none."""
-        found: dict[Resource, Sequence[Object]] = {}
-        for kind in dict.fromkeys((GATEWAYS, ROUTES, *INPUTS)):
-            if len(found) < 2 or any(found.values()):
-                listed = await list_if_defined(self._api, kind)
-                found[kind] = listed.items if listed else ()
-        return GatewaySnapshot(lambda kind: found.get(kind, ()))
-
-    async def pods_at(self, address: str) -> list[Object]:
-        """Return the pods that have an address."""
-        # The API selects only by the primary address.
-        selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
-        listed = await self._api.list(PODS, field_selector=selector)
-        return [each for each in listed.items if address in pod_ips(each)]
-
-    async def endpoints(self, address: str, port: int) -> Endpoints:
-        """Return the endpoints behind a Service's address or node port, and an address's node."""
-        with contextlib.suppress(PodwireError, OSError):
-            machines = machines_of(self._status)
-            is_node = any(address in (e["ip"], *self._machines[e["name"]]) for e in machines)
-            for service in (await self._api.list(SERVICES)).items:
-                is_own = address in (*_cluster_ips(service["spec"]), *external_addresses(service))
-                for each in ports_of(service):
-                    if (is_own and each["port"] == port) or (
-                        is_node and each.get("nodePort") == port
-                    ):
-                        return await self._behind(service, each, address)
-            pods = await self.pods_at(address)
-            nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods}
-            return Endpoints(0, frozenset(nodes))
-        return Endpoints()
-
-    async def _behind(self, service: Object, port: Object, address: str) -> Endpoints:
-        spec, slices = service["spec"], await self._slices(service, version_of(address))
-        found = endpoints_of(service, port, slices)
-        servers = {(each.ip, each.port): None for each in found if each.port}
-        listed = (each for own in slices.all("EndpointSlice") for each in items(own, "endpoints"))
-        is_local = spec.get("internalTrafficPolicy") == "Local" or any("hints" in e for e in listed)
-        return Endpoints(
-            len({each.ip for each in found}),
-            frozenset(self.machine(each.node) for each in found),
-            (*servers,) if address in _cluster_ips(spec) and not is_local else (),
-            spec.get("sessionAffinity") == "ClientIP",
-        )
+        objects: dict[Resource, Sequence[Object]] = {}
+        for kind in (GATEWAYS, ROUTES):
+            objects[kind] = await self._list_if_defined(kind)
+        if any(objects.values()):
+            for kind in INPUTS:
+                if kind not in objects:
+                    objects[kind] = await self._list_if_defined(kind)
+        return GatewaySnapshot(lambda kind: objects.get(kind, ()))
 
     async def service_of(self, upstream: str) -> tuple[str, str]:
         """Return the name and namespace of the Service for an Ingress controller's upstream."""
@@ -332,60 +391,160 @@ class Targets:
             return service_of_upstream(upstream, (await self._api.list(SERVICES)).items)
         return upstream, ""
 
-    async def has_dns(self) -> bool:
-        """Whether cluster DNS is installed, even if only in part."""
-        service = await self._get(SERVICES, "kube-dns", "kube-system")
-        return bool(service or await self._get(DEPLOYMENTS, "coredns", "kube-system"))
+    # Endpoints
 
-    async def is_dns_starting(self) -> bool:
-        """Whether the first rollout of cluster DNS, which follows the cluster's start, goes on."""
+    async def pods_at(self, address: str) -> list[Object]:
+        """Return the pods that have an address."""
+        # The API selects only by the primary address.
+        is_dual_stack = len(versions_of(self._status)) > 1
+        selector = "" if is_dual_stack else f"status.podIP={address}"
+        listed = await self._api.list(PODS, field_selector=selector)
+        return [pod for pod in listed.items if address in pod_ips(pod)]
+
+    async def endpoints(self, address: str, port: int) -> Endpoints:
+        """Return the endpoints behind a Service's address or node port, or the node of a pod."""
         with contextlib.suppress(PodwireError, OSError):
-            found = await self._get(DEPLOYMENTS, "coredns", "kube-system")
-            if found is not None and found["metadata"].get("generation") == 1:
-                conditions = found.get("status", {}).get("conditions") or ()
-                return all(each.get("reason") != "NewReplicaSetAvailable" for each in conditions)
+            if frontend := await self._service_port_at(address, port):
+                return await self._behind(*frontend, address)
+            pods = await self.pods_at(address)
+            nodes = {self.machine(pod["spec"].get("nodeName") or "") for pod in pods}
+            return Endpoints(total=0, nodes=frozenset(nodes))
+        return Endpoints()
+
+    async def _service_port_at(self, address: str, number: int) -> tuple[Object, Object] | None:
+        """Return the Service that is at an address and port number, and that port of it."""
+        is_machine = self._is_machine_address(address)
+        for service in (await self._api.list(SERVICES)).items:
+            is_own = address in (*_cluster_ips(service["spec"]), *external_addresses(service))
+            for port in ports_of(service):
+                if is_own and port["port"] == number:
+                    return service, port
+                if is_machine and port.get("nodePort") == number:
+                    return service, port
+        return None
+
+    def _is_machine_address(self, address: str) -> bool:
+        for machine in machines_of(self._status):
+            if address in (machine["ip"], *self._machines[machine["name"]]):
+                return True
         return False
+
+    async def _behind(self, service: Object, port: Object, address: str) -> Endpoints:
+        """Return the endpoints of a Service's port, for a client that uses this address."""
+        spec = service["spec"]
+        slices = await self._slices(service, version_of(address))
+        endpoints = endpoints_of(service, port, slices)
+        is_topological = spec.get("internalTrafficPolicy") == "Local" or _has_hints(slices)
+        servers = []
+        if address in _cluster_ips(spec) and not is_topological:
+            servers = [(endpoint.ip, endpoint.port) for endpoint in endpoints if endpoint.port]
+        return Endpoints(
+            total=len({endpoint.ip for endpoint in endpoints}),
+            nodes=frozenset(self.machine(endpoint.node) for endpoint in endpoints),
+            servers=tuple(dict.fromkeys(servers)),
+            has_affinity=spec.get("sessionAffinity") == "ClientIP",
+        )
 
     async def _slices(self, service: Object, version: int) -> Evidence:
         """Read a Service's EndpointSlices of one IP version."""
         selector = f"{SERVICE_NAME}={name_of(service)}"
-        found = await self._api.list(ENDPOINTSLICES, namespace_of(service), label_selector=selector)
-        own = [each for each in found.items if each.get("addressType") == f"IPv{version}"]
-        return Evidence(objects={"EndpointSlice": own})
+        listed = await self._api.list(
+            ENDPOINTSLICES, namespace_of(service), label_selector=selector
+        )
+        slices = [obj for obj in listed.items if obj.get("addressType") == f"IPv{version}"]
+        return Evidence(objects={"EndpointSlice": slices})
+
+    # Cluster DNS
+
+    async def has_dns(self) -> bool:
+        """Return whether cluster DNS is installed, even if only in part."""
+        service = await self._get(SERVICES, "kube-dns", "kube-system")
+        return bool(service or await self._get(DEPLOYMENTS, "coredns", "kube-system"))
+
+    async def is_dns_starting(self) -> bool:
+        """Return whether cluster DNS is in its first rollout, which follows the cluster's start."""
+        with contextlib.suppress(PodwireError, OSError):
+            deployment = await self._get(DEPLOYMENTS, "coredns", "kube-system")
+            if deployment is not None and deployment["metadata"].get("generation") == 1:
+                conditions = deployment.get("status", {}).get("conditions") or ()
+                reasons = [condition.get("reason") for condition in conditions]
+                return "NewReplicaSetAvailable" not in reasons
+        return False
+
+    # Ports and objects
 
     async def _port(self, name: str, text: str) -> int:
-        """Return a port's number; a Service or a container may have a name for it."""
+        """Return the number of the port ``text`` of the target ``name``, or raise UsageError."""
         if is_port(text):
             return int(text)
-        if not port_name(text):
-            first, _, rest = name.rpartition("/")[2].partition(".")
-            namespace = rest.partition(".")[0] or self._namespace
-            service = await self._get(SERVICES, first, namespace)
-            for each in items(service, "spec", "ports"):
-                if each.get("name") == text:
-                    return int(each["port"])
-            if kind_called(name) not in (None, SERVICES):
-                first = await find_pod(self._api, name, namespace)
-            for each in container_ports(await self._get(PODS, first, namespace) or {}):
-                if each.get("name") == text:
-                    return int(each["containerPort"])
-        raise UsageError(f"TO: {text!r} is not a port")
+        name_problems = port_name(text)
+        number = None if name_problems else await self._named_port(name, text)
+        if number is None:
+            raise UsageError(f"TO: {text!r} is not a port")
+        return number
+
+    async def _named_port(self, reference: str, wanted: str) -> int | None:
+        """Return the number of a Service's or else of a container's port with a name, or None."""
+        without_kind = reference.rpartition("/")[2]
+        name, _, suffix = without_kind.partition(".")
+        namespace = suffix.partition(".")[0] or self._namespace
+        service = await self._get(SERVICES, name, namespace)
+        for port in items(service, "spec", "ports"):
+            if port.get("name") == wanted:
+                return int(port["port"])
+        if kind_called(reference) not in (None, SERVICES):
+            name = await find_pod(self._api, reference, namespace)
+        pod = await self._get(PODS, name, namespace)
+        for port in container_ports(pod or {}):
+            if port.get("name") == wanted:
+                return int(port["containerPort"])
+        return None
 
     async def _get(self, resource: Resource, name: str, namespace: str) -> Object | None:
+        """Read an object; return None if it does not exist."""
         try:
             return dict(await self._api.get(resource, namespace, name))
         except ApiError as error:
-            if error.status != 404:
+            if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return None
 
+    async def _list_if_defined(self, kind: Resource) -> Sequence[Object]:
+        listed = await list_if_defined(self._api, kind)
+        return listed.items if listed else ()
+
+
+def _protocol(port: int, *, udp: bool) -> Protocol:
+    """Return the protocol of a probe; a target without a port is pinged."""
+    if not port:
+        return "icmp"
+    return "udp" if udp else "tcp"
+
+
+def _routing_kind(reference: str) -> Resource | None:
+    """Return the kind of ``KIND[.GROUP]/NAME`` if it stands for HTTP requests, otherwise None."""
+    kind, slash, _ = reference.partition("/")
+    if not slash:
+        return None
+    return _ROUTING.get(kind.lower().partition(".")[0])
+
+
+def _has_hints(slices: Evidence) -> bool:
+    """Return whether an endpoint has topology hints, which restrict it to some clients."""
+    for endpoint_slice in slices.all("EndpointSlice"):
+        if any("hints" in endpoint for endpoint in items(endpoint_slice, "endpoints")):
+            return True
+    return False
+
 
 def _split(label: str) -> tuple[str, str, str]:
-    """Split a target at the colon before its port; an IPv6 address needs brackets for a port."""
+    """Return a target's name, ":" or "", and port; an IPv6 address needs brackets for a port."""
     if label.startswith("["):
         name, bracket, rest = label[1:].partition("]")
-        if bracket and ":" in name and address_or_none(name) is not None and rest[:1] in ("", ":"):
-            return name, rest[:1], rest[1:]
+        colon, port = rest[:1], rest[1:]
+        is_ipv6 = ":" in name and address_or_none(name) is not None
+        if bracket and is_ipv6 and colon in ("", ":"):
+            return name, colon, port
     elif label.count(":") < 2:
         return label.partition(":")
     elif address_or_none(label) is not None:
@@ -394,6 +553,7 @@ def _split(label: str) -> tuple[str, str, str]:
 
 
 def _url(text: str) -> Destination:
+    """Parse an HTTP or HTTPS URL, or raise UsageError."""
     try:
         parts = urlsplit(text)
         port = parts.port
@@ -404,20 +564,24 @@ def _url(text: str) -> Destination:
     host = parts.hostname or ""
     if not (_HOST.fullmatch(host) or address_or_none(host)) or port == 0 or "@" in parts.netloc:
         raise UsageError(f"TO: {text!r} is not a URL of the form {parts.scheme}://HOST[:PORT]/PATH")
-    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    path = parts.path or "/"
+    if parts.query:
+        path += f"?{parts.query}"
     return Destination(
-        text,
-        host,
-        port or DEFAULT_PORTS[parts.scheme],
-        "tcp",
-        parts.scheme,
-        quote(path, safe="%/?&=:;,+@!$'()*", errors="replace"),
+        label=text,
+        host=host,
+        port=port or DEFAULT_PORTS[parts.scheme],
+        protocol="tcp",
+        scheme=parts.scheme,
+        path=quote(path, safe="%/?&=:;,+@!$'()*", errors="replace"),
     )
 
 
-def _of(wanted: Destination, kind: str, name: str, namespace: str) -> Destination:
+def _standing_for(wanted: Destination, kind: str, name: str, namespace: str) -> Destination:
+    """Return the destination, marked as standing for a Kubernetes object."""
     return wanted._replace(kind=kind, name=name, namespace=namespace)
 
 
 def _cluster_ips(spec: Object) -> Sequence[str]:
+    """Return the ClusterIPs of a Service; earlier eras have only the field ``clusterIP``."""
     return spec.get("clusterIPs") or (spec.get("clusterIP") or "",)

@@ -1,4 +1,8 @@
-"""The result of ``podwire trace``, as text and as JSON."""
+"""The result of ``podwire trace``, as text and as JSON.
+
+Both forms are built from the stages of ``core/path.py``.  The text is shorter than the JSON: it
+merges the stages at a relay into one line, and omits a link to which the previous line leads.
+"""
 
 from __future__ import annotations
 
@@ -11,15 +15,16 @@ from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.journey import relays_of, with_port
-from podwire.emulator.diagnosis.core.path import duration, route_text, short_path
+from podwire.emulator.diagnosis.core.path import short_path
+from podwire.emulator.diagnosis.core.step_texts import duration, route_text
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.exchanges import Probed
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.path import Stage
+    from podwire.emulator.diagnosis.core.stages import Stage
     from podwire.emulator.host.control.node_messages import Step
 
 _PROTOCOLS: Final = {"tcp": "TCP", "udp": "UDP", "icmp": "ping"}
@@ -44,14 +49,21 @@ class Traced:
     @property
     def delivered(self) -> bool:
         """Whether the client would succeed."""
-        lookup, exchanges = self.attempt.lookup, (self.attempt.backend or self.attempt).exchanges
-        is_tried = any(each.purpose == "connect" for each in exchanges)
-        return is_tried and not (lookup and lookup.error) and not any(e.failed for e in exchanges)
+        lookup = self.attempt.lookup
+        if lookup and lookup.error:
+            return False
+        deciding = self.attempt.backend or self.attempt
+        if not deciding.made_for("connect"):
+            return False
+        return not any(exchange.failed for exchange in deciding.exchanges)
 
     @property
     def failure_share(self) -> float:
         """The estimated fraction of the client's attempts that fail."""
-        return 0.0 if self.delivered else round(self.attempt.share, 3) or 1.0
+        if self.delivered:
+            return 0.0
+        # Without a measured share, nothing was sent and every attempt fails.
+        return round(self.attempt.share, 3) or 1.0
 
     @property
     def cause(self) -> str:
@@ -66,15 +78,21 @@ class Traced:
     @property
     def _shown(self) -> Probed | None:
         """The first probe that failed, otherwise the first one to the target."""
-        failed = (each for each in self.probes if each.exchange.failed)
-        connects = (each for each in self.probes if each.exchange.purpose == "connect")
-        return next(iter((*failed, *connects, *self.probes)), None)
+        for probe in self.probes:
+            if probe.exchange.failed:
+                return probe
+        for probe in self.probes:
+            if probe.exchange.purpose == "connect":
+                return probe
+        return self.probes[0] if self.probes else None
 
     @property
     def steps(self) -> Sequence[Step]:
         """The steps of that probe, oldest first; for an HTTP request, those of its connection."""
         shown = self._shown
-        return (shown.exchange.steps or shown.handshake) if shown else ()
+        if shown is None:
+            return ()
+        return shown.exchange.steps or shown.handshake
 
     @property
     def path(self) -> list[Stage]:
@@ -84,13 +102,11 @@ class Traced:
     @property
     def relays(self) -> dict[str, list[str]]:
         """The nodes that relay the "request" and the "reply" of ``path``, in order."""
-        found: dict[str, list[str]] = {"request": [], "reply": []}
+        relays: dict[str, list[str]] = {"request": [], "reply": []}
         for stages in _connections(self.path):
-            steps = [step for stage in stages for step in stage["steps"]]
-            for direction, relays in found.items():
-                own = [step for step in steps if step["direction"] == direction]
-                relays += relays_of(own, self.attempt.routers)
-        return found
+            for direction in relays:
+                relays[direction] += relays_of(_steps_of(stages, direction), self.attempt.routers)
+        return relays
 
     @property
     def outcome(self) -> str:
@@ -99,24 +115,29 @@ class Traced:
         if attempt.lookup and attempt.lookup.error:
             return f"{attempt.lookup.name} does not resolve: {attempt.lookup.error}"
         if shown is None:
-            without = attempt.destination.label if attempt.client.ip else attempt.client.label
-            why = "is not served" if attempt.decision else "has no address"
-            return f"not sent: {without} {why}"
+            end = attempt.destination.label if attempt.client.ip else attempt.client.label
+            problem = "is not served" if attempt.decision else "has no address"
+            return f"not sent: {end} {problem}"
         last = attempt.exchanges[-1]
-        return last.text if self.delivered and last.purpose == "request" else shown.exchange.text
+        if self.delivered and last.purpose == "request":
+            return last.text
+        return shown.exchange.text
 
     @property
     def _known_cause(self) -> str:
-        is_known = self.finding is not None and self.finding.depth != Depth.UNKNOWN
-        return self.cause if is_known and not self.delivered else ""
+        """The cause of a failure; "" after a delivery, or if only its symptom is known."""
+        if self.finding is None or self.finding.depth == Depth.UNKNOWN or self.delivered:
+            return ""
+        return self.cause
 
     @property
     def reason(self) -> str:
         """The outcome, where an unanswered probe was last seen, and the cause of a failure."""
         shown = self._shown
-        is_silent = shown is not None and not shown.answered
-        seen = trace_text.last_seen(self.steps, self.pods) if is_silent else ""
-        return printable("; ".join(filter(None, (self.outcome, seen, self._known_cause))))
+        last_seen = ""
+        if shown is not None and not shown.answered:
+            last_seen = trace_text.last_seen(self.steps, self.pods)
+        return printable("; ".join(filter(None, (self.outcome, last_seen, self._known_cause))))
 
     @property
     def heading(self) -> str:
@@ -127,18 +148,14 @@ class Traced:
     @property
     def measurements(self) -> str:
         """The latency, the endpoints, the failures and the loss in parentheses, or ""."""
-        attempt, last = self.attempt, self.attempt.backend or self.attempt
-        connects = last.made_for("connect")
-        times = [each.round_trip_s for each in connects if each.round_trip_s is not None]
-        # A probe can be lost before the Service has chosen its endpoint.
-        balanced = {each.address for each in connects if each.endpoint != each.address}
-        tried = {each.endpoint for each in connects if each.endpoint} - balanced
-        working = {each.endpoint for each in connects if not each.failed} & tried
-        parts = [f"round trip {duration(max(times))}"] if times else []
-        if len(tried) > 1:
-            parts.append(f"{len(working)} of {len(tried)} endpoints respond")
-        elif working and balanced:
-            parts.append("1 endpoint")
+        attempt = self.attempt
+        connects = (attempt.backend or attempt).made_for("connect")
+        parts = []
+        times = [connect.round_trip_s for connect in connects if connect.round_trip_s is not None]
+        if times:
+            parts.append(f"round trip {duration(max(times))}")
+        if endpoints := _endpoints_text(connects):
+            parts.append(endpoints)
         if 0 < attempt.share < 1:
             parts.append(f"about {attempt.share * 100:.2g} % of attempts fail")
         if 0 < attempt.lost < attempt.sent:
@@ -147,33 +164,50 @@ class Traced:
 
     def text(self, *, verbose: bool = False) -> str:
         """Return the path, the notes, the result, the cause and the remedy; no final newline."""
-        attempt, path, blocks = self.attempt, self.path, [[self.heading]]
+        blocks = [[self.heading]]
         if verbose:
-            for each in attempt.exchanges + (attempt.backend.exchanges if attempt.backend else ()):
-                to = with_port(each.address, each.port)
-                title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
-                steps = trace_text.render(each.steps, self.pods)
-                blocks.append([title, *steps.rstrip("\n").split("\n")] if each.steps else [title])
-        path = [each for one in _connections(path) for each in _with_relays(one, attempt.routers)]
-        stages = path[:1] + [each for last, each in pairwise(path) if not _is_implied(last, each)]
-        blocks.append([*_lines(stages, self.hidden_comments)])
-        result = self.outcome + self.measurements
-        ending = {"Result": result, "Cause": self.cause, "Remedy": self.remedy}
+            blocks += map(self._exchange_lines, self.attempt.exchanges)
+            if self.attempt.backend:
+                blocks += map(self._exchange_lines, self.attempt.backend.exchanges)
+        blocks.append(list(_lines(self._printed_stages(), self.hidden_comments)))
         blocks.append([f"Note:   {note}" for note in self.notes])
-        blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
-        return "\n\n".join("\n".join(map(printable, block)) for block in blocks if block)
+        blocks.append(self._result_lines())
+        paragraphs = ["\n".join(map(printable, lines)) for lines in blocks if lines]
+        return "\n\n".join(paragraphs)
+
+    def _exchange_lines(self, exchange: Exchange) -> list[str]:
+        """Return a title for an exchange, and all of its steps."""
+        destination = with_port(exchange.address, exchange.port)
+        protocol = exchange.protocol.upper()
+        lines = [f"== {exchange.purpose}, {protocol} {destination}: {exchange.text}"]
+        if exchange.steps:
+            lines += trace_text.render(exchange.steps, self.pods).rstrip("\n").split("\n")
+        return lines
+
+    def _printed_stages(self) -> list[Stage]:
+        """Return the stages of ``path`` that get a line in the text."""
+        stages: list[Stage] = []
+        for connection in _connections(self.path):
+            stages += _with_relays(connection, self.attempt.routers)
+        printed = stages[:1]
+        for previous, stage in pairwise(stages):
+            if not _is_implied(previous, stage):
+                printed.append(stage)
+        return printed
+
+    def _result_lines(self) -> list[str]:
+        texts = {
+            "Result:": self.outcome + self.measurements,
+            "Cause:": self.cause,
+            "Remedy:": self.remedy,
+        }
+        return [f"{title:<7} {text}" for title, text in texts.items() if text]
 
     def to_json(self) -> dict[str, Any]:
         """Return the document of ``-o json``; each step also names its pod, "" outside of pods."""
         attempt, shown = self.attempt, self._shown
-        target = attempt.destination
-        unsent = {"kind": target.protocol, "src": attempt.client.ip, "dst": "", "port": target.port}
-        probe = shown.probe if shown else {**unsent, "number": 0, "ident": 0, "description": ""}
-        exchanges = [asdict(replace(each, steps=())) for each in attempt.exchanges]
-        for each in exchanges:
-            del each["steps"]
         return {
-            "probe": {key: value for key, value in probe.items() if key != "token"},
+            "probe": self._probe_json(),
             "steps": [{**step, "pod": self.pods.get(step["netns"], "")} for step in self.steps],
             "answer": {
                 "ok": self.delivered,
@@ -184,7 +218,7 @@ class Traced:
             "path": self.path,
             "relays": self.relays,
             "lookup": attempt.lookup and asdict(attempt.lookup),
-            "exchanges": exchanges,
+            "exchanges": list(map(_exchange_json, attempt.exchanges)),
             "sent": attempt.sent,
             "lost": attempt.lost,
             "failure_share": self.failure_share,
@@ -192,6 +226,41 @@ class Traced:
             "cause": self.cause,
             "remedy": self.remedy,
         }
+
+    def _probe_json(self) -> dict[str, Any]:
+        """Return the shown probe without its token, or the same fields if none was sent."""
+        if shown := self._shown:
+            return {key: value for key, value in shown.probe.items() if key != "token"}
+        return {
+            "kind": self.attempt.destination.protocol,
+            "src": self.attempt.client.ip,
+            "dst": "",
+            "port": self.attempt.destination.port,
+            "number": 0,
+            "ident": 0,
+            "description": "",
+        }
+
+
+def _exchange_json(exchange: Exchange) -> dict[str, Any]:
+    """Return the fields of an exchange without its steps."""
+    # ``asdict`` would copy all steps.
+    fields = asdict(replace(exchange, steps=()))
+    del fields["steps"]
+    return fields
+
+
+def _endpoints_text(connects: Sequence[Exchange]) -> str:
+    """Return how many endpoints respond; "" if the probes went to a single plain address."""
+    frontends = {connect.address for connect in connects if connect.endpoint != connect.address}
+    # A probe can be lost before the Service has chosen its endpoint.
+    tried = {connect.endpoint for connect in connects if connect.endpoint} - frontends
+    working = {connect.endpoint for connect in connects if not connect.failed} & tried
+    if len(tried) > 1:
+        return f"{len(working)} of {len(tried)} endpoints respond"
+    if working and frontends:
+        return "1 endpoint"
+    return ""
 
 
 def _connections(path: Sequence[Stage]) -> list[list[Stage]]:
@@ -201,45 +270,74 @@ def _connections(path: Sequence[Stage]) -> list[list[Stage]]:
         if not parts or stage["kind"] == "send":
             parts.append([])
         is_at_client = stage["before"] is None
-        parts[-1].append({**stage, "steps": []} if is_at_client else stage)
+        if is_at_client:
+            parts[-1].append({**stage, "steps": []})
+        else:
+            parts[-1].append(stage)
     return parts
+
+
+def _steps_of(stages: Sequence[Stage], direction: str) -> list[Step]:
+    """Return the steps of the request or of the reply in these stages."""
+    steps = []
+    for stage in stages:
+        steps += [step for step in stage["steps"] if step["direction"] == direction]
+    return steps
 
 
 def _with_relays(stages: Sequence[Stage], routers: Container[str]) -> Iterator[Stage]:
     """Replace the stages in which a relay routes and encapsulates the request with one line."""
-    steps = [step for each in stages for step in each["steps"] if step["direction"] == "request"]
-    relays = relays_of(steps, routers)
-    visits = [list(own) for _, own in groupby(stages, lambda stage: stage["node"])]
-    for own, following in zip(visits, [*visits[1:], []], strict=True):
-        if own[0]["node"] not in relays or own[0]["direction"] != "request" or not following:
-            yield from own
-            continue
-        routes = [
-            route_text(each["route"]) for each in own if each["kind"] == "route" and each["route"]
-        ]
-        summary = ": ".join((f"forwards it to {following[0]['node']}", *routes[:1]))
-        yield from (each for each in own if each["kind"] not in ("route", "tunnel"))
-        yield {**own[-1], "kind": "relay", "summary": summary}
+    relays = relays_of(_steps_of(stages, "request"), routers)
+    visits = [list(visit) for _, visit in groupby(stages, lambda stage: stage["node"])]
+    for visit, following in pairwise(visits):
+        if visit[0]["node"] in relays and visit[0]["direction"] == "request":
+            yield from _relay_stages(visit, next_node=following[0]["node"])
+        else:
+            yield from visit
+    yield from visits[-1]
+
+
+def _relay_stages(visit: Sequence[Stage], next_node: str) -> Iterator[Stage]:
+    """Yield the stages at a relay, with one of the kind "relay" for its routes and tunnel."""
+    routes = []
+    for stage in visit:
+        if stage["kind"] not in ("route", "tunnel"):
+            yield stage
+        elif stage["kind"] == "route" and stage["route"]:
+            routes.append(stage["route"])
+    summary = f"forwards it to {next_node}"
+    if routes:
+        summary += f": {route_text(routes[0])}"
+    yield {**visit[-1], "kind": "relay", "summary": summary}
 
 
 def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
-    places = ["" if _is_between(each) else _place(each) for each in stages]
-    width = max(map(len, places), default=0)
-    kinds = max((len(each["kind"]) for each in stages), default=0)
+    """Yield a line for each stage, with aligned columns for its kind, place and summary."""
+    places = list(map(_place_text, stages))
+    place_width = max(map(len, places), default=0)
+    kind_width = max((len(stage["kind"]) for stage in stages), default=0)
     for stage, place in zip(stages, places, strict=True):
-        mark, rule = "✗" if stage["dropped"] else " ", stage["rule"]
-        comments = trace_text.comments(rule, hidden_comments) if rule and stage["dropped"] else ""
-        yield f"{mark} {stage['kind']:<{kinds}}  {place:<{width}}  {stage['summary']}{comments}"
+        mark = "✗" if stage["dropped"] else " "
+        line = f"{mark} {stage['kind']:<{kind_width}}  {place:<{place_width}}  {stage['summary']}"
+        if stage["dropped"] and stage["rule"]:
+            line += trace_text.comments(stage["rule"], hidden_comments)
+        yield line
 
 
 def _is_implied(previous: Stage, stage: Stage) -> bool:
-    """Whether a stage is a link without delay, to which the previous line already leads."""
-    return _is_between(stage) and previous["kind"] in ("router", "relay") and not stage["delay_s"]
+    """Return whether a stage is a link without delay, to which the previous line already leads."""
+    return _is_crossing(stage) and previous["kind"] in ("router", "relay") and not stage["delay_s"]
 
 
-def _is_between(stage: Stage) -> bool:
+def _is_crossing(stage: Stage) -> bool:
+    """Return whether the packet passes from one machine to another in a stage."""
     return stage["kind"] == "wire" and not stage["dropped"]
 
 
-def _place(stage: Stage) -> str:
-    return f"{stage['node']}/{stage['pod']}" if stage["pod"] else stage["node"]
+def _place_text(stage: Stage) -> str:
+    """Return the machine and the pod of a stage; "" between two machines."""
+    if _is_crossing(stage):
+        return ""
+    if stage["pod"]:
+        return f"{stage['node']}/{stage['pod']}"
+    return stage["node"]

@@ -1,4 +1,8 @@
-"""``podwire trace``: probes a target as a client would, and explains the result."""
+"""``podwire trace``: probes a target as a client would, and explains the result.
+
+``trace`` has four steps.  It resolves its two arguments, probes the target, reads the evidence of
+the machines that may be involved, and derives the cause from the probes and the evidence.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +41,17 @@ from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Container, Sequence
+    from collections.abc import Container, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
-    from podwire.emulator.diagnosis.core.attempt import Destination
+    from podwire.emulator.diagnosis.core.attempt import Client, Destination
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.targets import Target
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
-# A failed trace inspects a cluster of up to this size whole.
+# A failed trace inspects all machines of a cluster of up to this size.
 SMALL_CLUSTER: Final = 16
 # In a larger one, the machines that it inspects in addition to those that its probes reached.
 MAX_SUSPECTS: Final = 16
@@ -75,99 +79,159 @@ async def trace(
     Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
     """
     # An API server that hangs would delay the trace by a minute.
-    why = why_down(status["controlplane"])
-    targets = Targets(cast("RestClient", _NoApi()) if why else api, status, namespace, version)
+    why_no_api = why_down(status["controlplane"])
+    lookup_api = cast("RestClient", _NoApi()) if why_no_api else api
+    targets = Targets(lookup_api, status, namespace, version)
     try:
-        client, wanted = await targets.client(source), await targets.target(target, udp=udp)
+        client = await targets.client(source)
+        wanted = await targets.target(target, udp=udp)
     except ApiUnreachableError:
-        if why:
-            raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
+        if why_no_api:
+            raise PodwireError(f"only nodes and addresses can be traced: {why_no_api}") from None
         raise
-    if targets.version == 6 and 6 not in versions_of(status):
-        raise UsageError(
-            "tracing IPv6 needs a cluster with IPv6; start one with '--ip-family dual'"
-        )
-    client = client.of_version(targets.version)
-    if client.addresses and not client.ip:
-        raise UsageError(
-            f"FROM: {client.label} has no IPv{targets.version} address; "
-            "a cluster with '--ip-family dual' has both families"
-        )
-    found, reached = Traced(Attempt(client, wanted.destination)), {client.node}
+    client = _in_version(client, targets.version, status)
+
+    # A pod that has no address yet cannot send anything.
+    probed = Traced(Attempt(client, wanted.destination))
+    reached = {client.node}
     if client.ip:
         options = _options(injector, status, timeout_s, insecure)
         async with Sender(status, transport, client) as sender:
-            found = await _probe(prober := Prober(sender, targets, options), wanted)
-            if not version and (lookup := found.attempt.lookup):
-                found = await _preferred(found, lookup.versions, prober, udp)
+            prober = Prober(sender, targets, options)
+            probed = await _probe(prober, wanted)
+            if not version and (lookup := probed.attempt.lookup):
+                probed = await _in_preferred_version(probed, lookup.versions, prober, udp)
         reached = {*sender.nodes, *sender.silent}
-    evidence = await _evidence_for(found, reached, api, status, transport)
-    attempt = await with_dns_reviews(found.attempt, evidence, status, transport)
+
+    evidence = await _evidence_for(probed, reached, api, status, transport)
+    attempt = await with_dns_reviews(probed.attempt, evidence, status, transport)
     # The failure of a proxy's own attempt is the cause of its client's.
-    used = (attempt.backend or attempt).client.ip
-    evidence = evidence.of_version(version_of(used) if used else targets.version)
-    evidence = await with_reasons(evidence, [attempt.backend or attempt], status, transport)
-    if not found.delivered:
+    deciding = attempt.backend or attempt
+    used_version = version_of(deciding.client.ip) if deciding.client.ip else targets.version
+    evidence = await with_reasons(evidence.of_version(used_version), [deciding], status, transport)
+    if not probed.delivered:
         _check_brackets(target, evidence)
-    probes = [e._replace(exchange=judged(attempt, e.exchange, evidence)) for e in found.probes]
-    exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
-    attempt = replace(attempt, exchanges=exchanges)
-    last = attempt.backend or attempt
-    finding = _without_address(attempt, evidence) or explain(last, evidence)
-    finding = finding or symptoms.describe(last, evidence.pod_names)
-    if finding:
-        finding = await underlying(finding, way_of(last, evidence), evidence, status, transport)
+
+    result = _with_ingress_errors(replace(probed, attempt=attempt), evidence)
+    attempt = result.attempt
+    finding = await _cause(attempt, evidence, status, transport)
     if client.ip and not attempt.made_for("connect"):
         _check_that_it_exists(attempt, finding, evidence)
-    notes = [*dict.fromkeys(found.notes)]
-    if finding and finding == reasons.explain(last, evidence, finding):
-        notes += finding.effects[:MAX_DECISIONS_SHOWN]
-    notes += [each async for each in _unseen_faults(injector, attempt)]
-    notes += policy_notes(attempt, evidence)
-    hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
-    return Traced(attempt, probes, notes, finding, hidden, evidence.pod_names, evidence)
+    hidden_comments = networks.find(status["network"]).hidden_comments if status["network"] else ""
+    return replace(
+        result,
+        notes=await _notes(result, finding, evidence, injector),
+        finding=finding,
+        hidden_comments=hidden_comments,
+        pods=evidence.pod_names,
+        evidence=evidence,
+    )
+
+
+def _in_version(client: Client, version: int, status: ClusterStatus) -> Client:
+    """Return the client with its address of an IP version, or raise UsageError."""
+    if version == 6 and 6 not in versions_of(status):
+        raise UsageError(
+            "tracing IPv6 needs a cluster with IPv6; start one with '--ip-family dual'"
+        )
+    client = client.of_version(version)
+    if client.addresses and not client.ip:
+        raise UsageError(
+            f"FROM: {client.label} has no IPv{version} address; "
+            "a cluster with '--ip-family dual' has both families"
+        )
+    return client
 
 
 async def _probe(prober: Prober, wanted: Target) -> Traced:
-    attempt = await with_backend(prober, wanted, await prober.attempt(wanted))
+    """Probe a target, and the backends behind it if it is a proxy; the result has no cause yet."""
+    attempt = await prober.attempt(wanted)
+    attempt = await with_backend(prober, wanted, attempt)
     return Traced(attempt, prober.probes, prober.notes)
 
 
-async def _preferred(first: Traced, versions: Sequence[int], like: Prober, udp: bool) -> Traced:
-    """Probe the other IP version of a name, and return the result of the first of ``versions``."""
-    other = 4 if like.targets.version == 6 else 6
-    client, names = like.sender.client.of_version(other), like.targets.of_version(other)
-    if other not in versions or not client.ip:
+async def _in_preferred_version(
+    first: Traced, versions: Sequence[int], prober: Prober, udp: bool
+) -> Traced:
+    """Probe the other IP version of a name too, and return the result that the client would get.
+
+    ``versions`` are those in which the name has addresses, the one that the client prefers first.
+    """
+    other_version = 4 if prober.targets.version == 6 else 6
+    client = prober.sender.client.of_version(other_version)
+    if other_version not in versions or not client.ip:
         return first
-    wanted = await names.target(first.attempt.destination.label, udp=udp)
-    second = await _probe(Prober(like.sender.of_client(client), names, like.options), wanted)
-    if versions[0] == other:
-        first, second = second, first
-    if len(versions) == 1 or first.delivered == second.delivered:
-        return first
-    note = f"the client prefers IPv{versions[0]}; over IPv{versions[1]}: {second.outcome}"
-    return replace(first, notes=[*first.notes, note])
+    targets = prober.targets.of_version(other_version)
+    wanted = await targets.target(first.attempt.destination.label, udp=udp)
+    second = await _probe(Prober(prober.sender.of_client(client), targets, prober.options), wanted)
+    preferred, fallback = first, second
+    if versions[0] == other_version:
+        preferred, fallback = second, first
+    if len(versions) == 1 or preferred.delivered == fallback.delivered:
+        return preferred
+    note = f"the client prefers IPv{versions[0]}; over IPv{versions[1]}: {fallback.outcome}"
+    return replace(preferred, notes=[*preferred.notes, note])
+
+
+def _with_ingress_errors(result: Traced, evidence: Evidence) -> Traced:
+    """Count a 404 as a failure if an Ingress controller sent it for lack of a rule."""
+    attempt = result.attempt
+    probes = []
+    for probe in result.probes:
+        probes.append(probe._replace(exchange=judged(attempt, probe.exchange, evidence)))
+    exchanges = tuple(judged(attempt, exchange, evidence) for exchange in attempt.exchanges)
+    return replace(result, attempt=replace(attempt, exchanges=exchanges), probes=probes)
+
+
+async def _cause(
+    attempt: Attempt, evidence: Evidence, status: ClusterStatus, transport: Connector
+) -> Finding | None:
+    """Return the root cause of an attempt, or at least its symptom; None if it is healthy."""
+    deciding = attempt.backend or attempt
+    finding = (
+        _without_address(attempt, evidence)
+        or explain(deciding, evidence)
+        or symptoms.describe(deciding, evidence.pod_names)
+    )
+    if finding is None:
+        return None
+    return await underlying(finding, way_of(deciding, evidence), evidence, status, transport)
+
+
+async def _notes(
+    result: Traced, finding: Finding | None, evidence: Evidence, injector: Injector
+) -> list[str]:
+    """Return the notes of the probes, and those on daemons, injected faults and policies."""
+    attempt = result.attempt
+    notes = list(dict.fromkeys(result.notes))
+    deciding = attempt.backend or attempt
+    # If a daemon has named the cause, the effects are its decisions.
+    if finding and finding == reasons.explain(deciding, evidence, finding):
+        notes += finding.effects[:MAX_DECISIONS_SHOWN]
+    notes += await _unseen_faults(injector, attempt)
+    notes += policy_notes(attempt, evidence)
+    return notes
 
 
 async def _evidence_for(
-    found: Traced, reached: set[str], api: RestClient, status: ClusterStatus, transport: Connector
+    probed: Traced, reached: set[str], api: RestClient, status: ClusterStatus, transport: Connector
 ) -> Evidence:
-    """Read the reached machines; after a failure also the suspects, or a small cluster whole."""
-    if found.delivered:
+    """Read the reached machines; after a failure also the suspects, or all of a small cluster."""
+    if probed.delivered:
         return await gather(api, _with_only(status, reached), transport)
     machines = machines_of(status)
     if len(machines) <= SMALL_CLUSTER:
         return await gather(api, status, transport)
-    names = reached | {each["name"] for each in machines if why_down(each)}
+    names = reached | {machine["name"] for machine in machines if why_down(machine)}
     evidence = await gather(api, _with_only(status, names), transport)
-    if more := suspects(found.attempt, evidence)[:MAX_SUSPECTS]:
-        inspected = _with_only(status, {*names, *more})
-        evidence = await gather(api, inspected, transport, known=evidence.nodes)
-    return evidence
+    more = suspects(probed.attempt, evidence)[:MAX_SUSPECTS]
+    if not more:
+        return evidence
+    return await gather(api, _with_only(status, {*names, *more}), transport, known=evidence.nodes)
 
 
 class _NoApi:
-    """In place of an API server that is at fault."""
+    """Replaces the client of an API server that is down; each call fails immediately."""
 
     async def get(self, *args: Any, **options: Any) -> Any:
         raise ApiUnreachableError("the control plane is down", sent=False)
@@ -178,21 +242,26 @@ class _NoApi:
 def _options(
     injector: Injector, status: ClusterStatus, timeout_s: float | None, insecure: bool
 ) -> Options:
-    links = [each.impairment for each in injector.faults() if isinstance(each, LinkFault)]
-    has_delay = any(each.delay_s or each.rate for each in links)
-    has_loss = any(0 < each.loss < 100 or each.corrupt for each in links)
+    """Return the options for probing, with what the faults and the cluster file do to links."""
+    has_delay = has_loss = False
+    for fault in injector.faults():
+        if isinstance(fault, LinkFault):
+            impairment = fault.impairment
+            has_delay |= bool(impairment.delay_s or impairment.rate)
+            has_loss |= bool(0 < impairment.loss < 100 or impairment.corrupt)
     for segment in items(status, "topology", "segments"):
         has_delay |= bool(segment.get("delay_s") or segment.get("rate"))
         has_loss |= bool(segment.get("loss"))
-    return Options(timeout_s, insecure, has_delay, has_loss)
+    return Options(timeout_s=timeout_s, insecure=insecure, has_delay=has_delay, has_loss=has_loss)
 
 
-def _with_only(status: ClusterStatus, machines: Container[str]) -> ClusterStatus:
+def _with_only(status: ClusterStatus, names: Container[str]) -> ClusterStatus:
+    """Return the status with only some machines, so that ``gather`` reads no others."""
     return {
         **status,
-        "nodes": [each for each in status["nodes"] if each["name"] in machines],
-        "clients": [each for each in status.get("clients", ()) if each["name"] in machines],
-        "routers": [each for each in status.get("routers", ()) if each["name"] in machines],
+        "nodes": [node for node in status["nodes"] if node["name"] in names],
+        "clients": [client for client in status.get("clients", ()) if client["name"] in names],
+        "routers": [router for router in status.get("routers", ()) if router["name"] in names],
     }
 
 
@@ -209,7 +278,9 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         if (subject.namespace, subject.name) in obstacle.pods:
             return obstacle.finding
     pod = evidence.get(*subject)
-    return (pod and why_not_ready(pod, evidence)) or Finding(
+    if pod and (finding := why_not_ready(pod, evidence)):
+        return finding
+    return Finding(
         FindingKind.NO_ADDRESS,
         Depth.WORKLOAD,
         f"Pod {subject.name} has no address yet.",
@@ -221,7 +292,7 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
 def _is_stale(target: Destination, evidence: Evidence) -> bool:
     """Return whether the probes went to an address that the target pod has lost."""
     key = target.namespace, target.name
-    return any(key in each.pods for each in unconnected_pods(evidence))
+    return any(key in obstacle.pods for obstacle in unconnected_pods(evidence))
 
 
 def _check_brackets(target: str, evidence: Evidence) -> None:
@@ -243,25 +314,30 @@ def _check_that_it_exists(attempt: Attempt, finding: Finding | None, evidence: E
     if attempt.destination.kind or services_named(name.partition(".")[0], evidence):
         return
     if attempt.lookup and attempt.lookup.error not in ("NXDOMAIN", "NODATA", "SERVFAIL", "REFUSED"):
-        return  # no server has said that it does not exist
-    is_known = finding is not None and finding.depth != Depth.UNKNOWN
-    raise UsageError(
+        return  # no server has responded that it does not exist
+    message = (
         f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
         f"{laptop_hint(name)}"
-        + (f"\nCause:  {finding.cause}\nRemedy: {finding.remedy}" if finding and is_known else "")
     )
+    if finding is not None and finding.depth != Depth.UNKNOWN:
+        message += f"\nCause:  {finding.cause}\nRemedy: {finding.remedy}"
+    raise UsageError(message)
 
 
-async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:
+async def _unseen_faults(injector: Injector, attempt: Attempt) -> list[str]:
     """Describe the injected faults that leave no step in a trace."""
-    connects = attempt.made_for("connect")
-    nodes = (step["node"] for each in connects for step in each.steps)
-    ends = {attempt.client.ip, *(ip for each in connects for ip in (each.address, each.endpoint))}
+    nodes: list[str] = []
+    ends = {attempt.client.ip}
+    for connect in attempt.made_for("connect"):
+        nodes += [step["node"] for step in connect.steps]
+        ends.update((connect.address, connect.endpoint))
+    notes = []
     for link in (await injector.state()).on_path(nodes, ends):
         if link.impairment.loss < 100:
-            yield f"{link} ({suggest('heal')})"
+            notes.append(f"{link} ({suggest('heal')})")
     for fault in injector.faults():
         if isinstance(fault, Incident) or (isinstance(fault, ProcessFault) and fault.program):
-            yield f"{fault} ({suggest('heal')})"
+            notes.append(f"{fault} ({suggest('heal')})")
         elif isinstance(fault, ProcessFault) and (fault.kind == SLOW or fault.machine in _SERVERS):
-            yield fault.with_remedy()
+            notes.append(fault.with_remedy())
+    return notes

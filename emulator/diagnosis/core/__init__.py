@@ -17,10 +17,11 @@ Each layer imports only those below it:
 obstacles (``attribution``), and removes duplicates (``merge``).  If nothing explains an attempt,
 ``symptoms`` describes it.
 
-For ``podwire trace``, ``causal_order``, ``exchanges``, ``journey`` and ``path`` turn recorded steps
-into the printed path, and ``choices`` and ``suspects`` decide what to probe and read next.  For
-``podwire diagnose``, ``flow_plan`` chooses connections, ``walked_paths`` follows them, ``outcomes``
-explains those that fail, and ``report`` prints the findings.
+For ``podwire trace``, ``causal_order``, ``exchanges``, ``journey``, ``stages`` and ``path`` turn
+recorded steps into the printed path, and ``choices`` and ``suspects`` decide what to probe and read
+next.  For ``podwire diagnose``, ``flow_plan`` and ``flow_cover`` choose connections,
+``walked_paths`` follows them, ``outcomes`` explains those that fail, and ``report`` prints the
+findings.
 
 Decisions use fields, and not the wording of Podwire's messages; the only exception is
 ``earlier_releases``.  They see one IP version at a time; see ``families``.

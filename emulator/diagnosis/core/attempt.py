@@ -1,4 +1,11 @@
-"""What a real or imagined client did to reach a target, and what happened to its packets."""
+"""What a real or imagined client did to reach a target, and what happened to its packets.
+
+``podwire trace client web:80`` makes one ``Attempt``.  It has the ``Lookup`` of the name, and an
+``Exchange`` for each packet that was traced: a DNS query, a SYN to each endpoint, full-size
+segments and an HTTP request.  ``podwire diagnose`` sends no packets.  It has the nodes evaluate
+imagined ``Flow``s, and turns each ``Failure`` into an ``Attempt``, so both commands share their
+explainers.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +46,8 @@ class Client(NamedTuple):
 
     def of_version(self, version: int) -> Client:
         """Return the client with its address of an IP version, which may be ""."""
-        return self._replace(ip="".join(only(self.addresses or (self.ip,), version)[:1]))
+        addresses = only(self.addresses or (self.ip,), version)
+        return self._replace(ip=addresses[0] if addresses else "")
 
 
 class Destination(NamedTuple):
@@ -152,7 +160,7 @@ class Attempt:
 
     def made_for(self, purpose: Purpose) -> tuple[Exchange, ...]:
         """Return the exchanges that have a purpose."""
-        return tuple(each for each in self.exchanges if each.purpose == purpose)
+        return tuple(exchange for exchange in self.exchanges if exchange.purpose == purpose)
 
 
 class Flow(NamedTuple):
@@ -173,8 +181,8 @@ class Flow(NamedTuple):
 class Failure(NamedTuple):
     """A flow that does not work on some of its paths.
 
-    ``exchanges`` has one path for each way of failing, with its steps as a probe would record them,
-    and ``share`` is the part of all connections that fail.
+    ``exchanges`` has one path for each kind of failure, with its steps as a probe would record
+    them.  ``share`` is the part of all connections that fail.
     """
 
     flow: Flow

@@ -1,4 +1,9 @@
-"""Turns the outcomes and the steps of probes into ``Exchange``s."""
+"""Turns what the nodes report about a probe into an ``Exchange``.
+
+The client's node reports the outcome that a program would see, and all nodes report the steps of
+the packets.  The steps refine the outcome.  For example, a UDP datagram without a response counts
+as delivered if it reached a socket, and as a timeout if it did not.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.attempt import Exchange
+from podwire.emulator.diagnosis.core.journey import place_of
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
@@ -20,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Probed(NamedTuple):
-    """A probe and what became of it."""
+    """A probe and its result."""
 
     probe: PlannedProbe
     exchange: Exchange
@@ -36,80 +42,113 @@ class Probed(NamedTuple):
 
 
 def is_dropped(steps: Sequence[Step]) -> bool:
-    """Whether the probe or its reply was dropped; a flooded frame's other copies do not count."""
-    return any(step["event"] == "drop" and step["reason"] != "not_for_us" for step in steps)
+    """Return whether a probe or its reply was dropped."""
+    return any(map(_is_loss, steps))
+
+
+def _is_loss(step: Step) -> bool:
+    """Return whether a step drops the packet itself, and not a copy of a flooded frame."""
+    return step["event"] == "drop" and step["reason"] != "not_for_us"
+
+
+def _is_delivery(step: Step) -> bool:
+    """Return whether the packet reaches its own socket in a step, and not that of a tunnel."""
+    return step["event"] == "deliver" and step["outer"] is None
 
 
 def arrival(steps: Sequence[Step], direction: str = "request") -> Step | None:
-    """Return the step in which the probe, or its reply, reached a socket."""
+    """Return the step in which the probe, or its reply, reached a socket; None if it did not."""
     for step in steps:
-        is_tunnelled = step["outer"] is not None
-        if step["event"] == "deliver" and step["direction"] == direction and not is_tunnelled:
+        if _is_delivery(step) and step["direction"] == direction:
             return step
     return None
 
 
 def with_directions(steps: Sequence[Step], routers: Container[str]) -> list[Step]:
-    """Correct the steps of routers that saw only the reply, because the request went elsewhere."""
-    clients = {
-        (step["header"]["src"], step["header"]["sport"])
-        for step in steps
-        if step["direction"] == "request" and step["node"] not in routers
-    }
+    """Return the steps, with the direction corrected for routers that saw only the reply.
 
-    def is_reply(step: Step) -> bool:
+    A machine takes the first packet that it sees for the request.  That is wrong on a router if
+    the request went through another one.
+    """
+    clients = set()
+    for step in steps:
+        if step["direction"] == "request" and step["node"] not in routers:
+            clients.add((step["header"]["src"], step["header"]["sport"]))
+    corrected: list[Step] = []
+    for step in steps:
         header = step["header"]
         is_guessed = step["node"] in routers and step["direction"] == "request"
         is_to_client = (header["dst"], header["dport"]) in clients
-        return is_guessed and is_to_client and header["protocol"] != "icmp"
-
-    return [{**step, "direction": "reply"} if is_reply(step) else step for step in steps]
+        if is_guessed and is_to_client and header["protocol"] != "icmp":
+            corrected.append({**step, "direction": "reply"})
+        else:
+            corrected.append(step)
+    return corrected
 
 
 def _endpoint(probe: PlannedProbe, steps: Sequence[Step]) -> tuple[str, int]:
     """Return the address and port that a probe had after all translation."""
-    endpoint = probe["dst"], probe["port"]
+    address, port = probe["dst"], probe["port"]
     for step in steps:
         if step["direction"] != "request":
             break
         if step["header"]["protocol"] == probe["kind"]:
-            endpoint = step["header"]["dst"], step["header"]["dport"] if probe["port"] else 0
-    return endpoint
+            address = step["header"]["dst"]
+            if probe["port"]:
+                port = step["header"]["dport"]
+    return address, port
 
 
 def probed(
     purpose: Purpose, probe: PlannedProbe, outcome: ProbeOutcome, steps: Sequence[Step]
 ) -> Probed:
-    """Describe one probe."""
+    """Combine the outcome and the steps of one probe."""
     result, text = result_of(outcome), outcome["text"]
-    if result == "no-reply" and probe["ident"]:  # marks a DNS query
-        result, text = "timeout", "no response to the DNS query"
-    elif result == "no-reply" and arrival(steps) is None:
-        result, text = "timeout", "the datagram did not arrive"
-    elif result == "no-reply" and any(step["direction"] == "reply" for step in steps):
-        result, text = "timeout", "the datagram arrived, but its reply was lost"
+    if result == "no-reply" and (failure := _why_silence_is_failure(probe, steps)):
+        result, text = "timeout", failure
+    endpoint, endpoint_port = _endpoint(probe, steps)
     exchange = Exchange(
-        purpose,
-        cast("Protocol", probe["kind"]),
-        probe["dst"],
-        probe["port"],
-        result,
-        text,
-        tuple(steps),
-        *_endpoint(probe, steps),
+        purpose=purpose,
+        protocol=cast("Protocol", probe["kind"]),
+        address=probe["dst"],
+        port=probe["port"],
+        result=result,
+        text=text,
+        steps=tuple(steps),
+        endpoint=endpoint,
+        endpoint_port=endpoint_port,
         round_trip_s=outcome.get("round_trip_s"),
     )
-    return Probed(probe, exchange, outcome["answered"])
+    return Probed(probe, exchange, answered=outcome["answered"])
+
+
+def _why_silence_is_failure(probe: PlannedProbe, steps: Sequence[Step]) -> str:
+    """Return why a datagram without a response has failed; "" if the server just sent none."""
+    is_dns_query = bool(probe["ident"])
+    if is_dns_query:
+        return "no response to the DNS query"
+    if arrival(steps) is None:
+        return "the datagram did not arrive"
+    if any(step["direction"] == "reply" for step in steps):
+        return "the datagram arrived, but its reply was lost"
+    return ""
 
 
 def interrupted(probe: PlannedProbe, steps: Sequence[Step]) -> Probed | None:
-    """Describe a full-size probe whose connection ended; None if one of its ends closed it."""
-    ends = {(each["node"], each["netns"]) for each in (*steps[:1], arrival(steps)) if each}
-    for index, step in enumerate(steps, 1):
-        if step["reason"] == "no_socket" and (step["node"], step["netns"]) not in ends:
+    """Describe a full-size probe whose connection was reset by a machine on its path.
+
+    Returns None if the client or the server closed the connection, which is no network fault.
+    """
+    if not steps:
+        return None
+    ends = {place_of(steps[0])}
+    if delivery := arrival(steps):
+        ends.add(place_of(delivery))
+    for index, step in enumerate(steps):
+        if step["reason"] == "no_socket" and place_of(step) not in ends:
             text = f"{step['node']} reset the connection"
             outcome: ProbeOutcome = {"ok": False, "text": text, "answered": True, "failure": ""}
-            return probed("full-size", probe, outcome, steps[:index])
+            return probed("full-size", probe, outcome, steps[: index + 1])
     return None
 
 
@@ -126,36 +165,48 @@ def result_of(outcome: ProbeOutcome) -> Result:
 def requested(
     probe: PlannedProbe, outcome: RequestOutcome, handshake: Sequence[Step], later: Sequence[Step]
 ) -> Probed:
-    """Describe an HTTP request; its exchange has steps only if a lost packet made it fail."""
+    """Describe an HTTP request, given the steps of its ``handshake`` and of all ``later`` packets.
+
+    The exchange has steps only if a lost packet made the request fail.
+    """
     tls_reason, verify_message = earlier_releases.tls_failure(outcome)
-    # A node of an earlier release does not let the connection be recorded.
-    is_open = not handshake or arrival(handshake, "reply") is not None
-    is_silent = outcome["result"] != "ok" and not outcome["status"] and not tls_reason
-    lost = _undelivered(later) if is_open else handshake
+    # A node of an earlier release does not record the handshake.
+    is_connected = not handshake or arrival(handshake, "reply") is not None
+    has_response = outcome["result"] == "ok" or outcome["status"] or tls_reason
+    lost_steps: Sequence[Step] = ()
+    if not has_response:
+        lost_steps = _undelivered(later) if is_connected else handshake
+    endpoint, endpoint_port = _endpoint(probe, handshake)
     exchange = Exchange(
-        "request" if is_open else "connect",
-        "tcp",
-        probe["dst"],
-        probe["port"],
-        cast("Result", outcome["result"]),
-        outcome["text"],
-        tuple(lost) if is_silent else (),
-        *_endpoint(probe, handshake),
+        purpose="request" if is_connected else "connect",
+        protocol="tcp",
+        address=probe["dst"],
+        port=probe["port"],
+        result=cast("Result", outcome["result"]),
+        text=outcome["text"],
+        steps=tuple(lost_steps),
+        endpoint=endpoint,
+        endpoint_port=endpoint_port,
         http_status=outcome["status"],
         tls_reason=tls_reason,
         verify_message=verify_message,
     )
-    return Probed(probe, exchange, outcome["result"] != "timeout", handshake=handshake)
+    return Probed(probe, exchange, answered=outcome["result"] != "timeout", handshake=handshake)
 
 
 def _undelivered(steps: Sequence[Step]) -> list[Step]:
-    """Return the steps of a connection's first segment of which no transmission arrived."""
-
-    def segment(step: Step) -> tuple[str, int]:
-        return step["direction"], step["header"]["length"]
-
-    arrived = {segment(each) for each in steps if each["event"] == "deliver" and not each["outer"]}
+    """Return the steps of the first segment of which no transmission arrived, and ICMP errors."""
+    delivered = {_segment(step) for step in steps if _is_delivery(step)}
     for step in steps:
-        if is_dropped([step]) and step["direction"] != "error" and segment(step) not in arrived:
-            return [e for e in steps if segment(e) == segment(step) or e["direction"] == "error"]
+        if _is_loss(step) and step["direction"] != "error" and _segment(step) not in delivered:
+            return _steps_of(_segment(step), steps)
     return []
+
+
+def _steps_of(segment: tuple[str, int], steps: Sequence[Step]) -> list[Step]:
+    return [step for step in steps if _segment(step) == segment or step["direction"] == "error"]
+
+
+def _segment(step: Step) -> tuple[str, int]:
+    """Identify a TCP segment by its direction and length, as steps have no sequence numbers."""
+    return step["direction"], step["header"]["length"]

@@ -1,4 +1,12 @@
-"""Reduces the steps of an exchange to the way of one request and its reply."""
+"""Reduces the recorded steps of an exchange to the path of one request and its reply.
+
+The nodes record every packet that belongs to a probe.  That is more than a reader needs: TCP
+retransmits a lost SYN, and a bridge floods a frame to pods that then drop it.  ``journey_of``
+removes such steps, and finds the step at which the probe was lost::
+
+    recorded:  sent, route, drop, sent, route, drop     (a SYN and its retransmission)
+    journey:   sent, route, drop                        (``end`` is the drop)
+"""
 
 from __future__ import annotations
 
@@ -14,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.net.steps import Header
 
+# The name of a machine's own network namespace.
 ROOT = "root"
 
 
@@ -29,29 +38,46 @@ class Journey(NamedTuple):
     end: Step | None
 
     def going(self, direction: str) -> list[Step]:
-        """Return the steps of the request or of the reply."""
+        """Return the steps of the "request" or of the "reply"."""
         return [step for step in self.steps if step["direction"] == direction]
 
 
 def journey_of(exchange: Exchange) -> Journey:
-    """Return the way of an exchange's packets."""
-    steps = _without_bystanders(exchange.steps)
-    errors = _distinct([step for step in steps if step["direction"] == "error"])
-    steps = _distinct([step for step in steps if step["direction"] != "error"])
-    drop = next((step for step in steps if step["event"] == "drop"), None)
+    """Return the path of an exchange's packets, and where it ended if the exchange failed."""
+    recorded = _without_bystanders(exchange.steps)
+    errors = _without_repetitions([step for step in recorded if step["direction"] == "error"])
+    steps = _without_repetitions([step for step in recorded if step["direction"] != "error"])
     if not exchange.failed or not steps:
-        return Journey(tuple(s for s in steps if s["event"] != "drop"), tuple(errors), None)
-    if drop is not None:
-        # A closed port answers with a reset, whose steps follow the drop.
-        answers = [s for s in steps[steps.index(drop) :] if s["direction"] != drop["direction"]]
-        is_reset = drop["direction"] == "request"
-        kept = steps[: steps.index(drop) + 1] + (answers if is_reset else [])
-        return Journey(tuple(kept), tuple(errors), drop)
-    last = next((step for step in reversed(steps) if step["direction"] == "reply"), steps[-1])
-    return Journey(tuple(steps), tuple(errors), None if last["event"] == "deliver" else last)
+        # A retransmission has made up for any drop.
+        passed = tuple(step for step in steps if step["event"] != "drop")
+        return Journey(passed, errors, end=None)
+    for index, step in enumerate(steps):
+        if step["event"] == "drop":
+            return Journey(_until_drop(steps, index), errors, end=step)
+    last = _last_sighting(steps)
+    if last["event"] == "deliver":
+        return Journey(steps, errors, end=None)
+    return Journey(steps, errors, end=last)
 
 
-def _distinct(steps: Sequence[Step]) -> list[Step]:
+def _until_drop(steps: tuple[Step, ...], drop_index: int) -> tuple[Step, ...]:
+    """Return the steps up to a drop, and those of the reset with which a closed port responds."""
+    kept = steps[: drop_index + 1]
+    if steps[drop_index]["direction"] != "request":
+        return kept
+    reset = tuple(step for step in steps[drop_index:] if step["direction"] != "request")
+    return kept + reset
+
+
+def _last_sighting(steps: Sequence[Step]) -> Step:
+    """Return the last step of the reply, or the last step of all if there was no reply."""
+    for step in reversed(steps):
+        if step["direction"] == "reply":
+            return step
+    return steps[-1]
+
+
+def _without_repetitions(steps: Sequence[Step]) -> tuple[Step, ...]:
     """Omit the steps that retransmissions repeat, and the rules that lead to them."""
     seen: set[object] = set()
     kept: list[Step] = []
@@ -60,44 +86,64 @@ def _distinct(steps: Sequence[Step]) -> list[Step]:
         if step["event"] in ("rule", "conntrack"):
             rules.append(step)
             continue
-        header, outer = step["header"], step["outer"]
-        # An ARP entry changes its state, and a queue its delay, between transmissions.
-        what = bool(step["mac"]) if step["event"] in ("neigh", "queue") else step["detail"]
-        ends = (*header.values(), outer and (outer["src"], outer["dst"]))
-        key = (*place_of(step), step["event"], step["device"], what, ends)
-        if key not in seen:
-            seen.add(key)
+        identity = _identity(step)
+        if identity not in seen:
+            seen.add(identity)
             kept += [*rules, step]
         rules = []
-    return kept
+    return tuple(kept)
+
+
+def _identity(step: Step) -> object:
+    """Return a value that is equal for a step and for its repetition by a retransmission."""
+    detail: object = step["detail"]
+    # An ARP entry changes its state, and a queue its delay, between transmissions.
+    if step["event"] in ("neigh", "queue"):
+        detail = bool(step["mac"])
+    tunnel_ends = None
+    if outer := step["outer"]:
+        tunnel_ends = outer["src"], outer["dst"]
+    header = tuple(step["header"].values())
+    return place_of(step), step["event"], step["device"], detail, header, tunnel_ends
 
 
 def _without_bystanders(steps: Sequence[Step]) -> list[Step]:
-    """Omit the pods that only got a copy of a frame that a bridge flooded."""
-    flooding = {s["node"] for s in steps if s["floods"]}
-    bystanders = {
-        place_of(step)
-        for step in steps
-        if step["reason"] == "not_for_us" and step["node"] in flooding and step["netns"] != ROOT
-    }
-    involved = {place_of(step) for step in steps if step["event"] in ("sent", "deliver")}
-    return [step for step in steps if place_of(step) not in bystanders - involved]
+    """Omit the steps in pods that only got a copy of a frame that a bridge flooded."""
+    flooding_nodes = {step["node"] for step in steps if step["floods"]}
+    bystanders = set()
+    ends = set()
+    for step in steps:
+        is_in_flooded_pod = step["node"] in flooding_nodes and step["netns"] != ROOT
+        if is_in_flooded_pod and step["reason"] == "not_for_us":
+            bystanders.add(place_of(step))
+        if step["event"] in ("sent", "deliver"):
+            ends.add(place_of(step))
+    bystanders -= ends
+    return [step for step in steps if place_of(step) not in bystanders]
 
 
 def relays_of(steps: Sequence[Step], routers: Container[str]) -> list[str]:
     """Return the nodes that take one packet out of a tunnel and pass it on in another, in order."""
-    visits = [(node, list(own)) for node, own in groupby(steps, lambda step: step["node"])]
-    return [
-        node
-        for node, own in visits[1:-1]
-        if node not in routers and own[0]["outer"] and own[-1]["outer"]
-        if not any(step["event"] == "dnat" for step in own)
-    ]
+    visits = [list(visit) for _, visit in groupby(steps, lambda step: step["node"])]
+    relays = []
+    for visit in visits[1:-1]:
+        arrival, departure = visit[0], visit[-1]
+        if arrival["node"] in routers or not (arrival["outer"] and departure["outer"]):
+            continue
+        # A node that translates the address is a Service's proxy, not a relay.
+        if not any(step["event"] == "dnat" for step in visit):
+            relays.append(arrival["node"])
+    return relays
 
 
 def place_of(step: Step) -> tuple[str, str]:
     """Return the machine and the network namespace of a step."""
     return step["node"], step["netns"]
+
+
+def outermost_header(step: Step) -> Header:
+    """Return the header by which a packet is routed: the tunnel's, while it is in one."""
+    return step["outer"] or step["header"]
 
 
 def with_port(address: str, port: int) -> str:

@@ -1,4 +1,10 @@
-"""Turns the flows that do not arrive into findings, with the explainers of a trace."""
+"""Turns the flows that fail into findings, with the explainers of a trace.
+
+``diagnose`` has two sources of findings: checks of the cluster's state, and imagined connections
+that fail.  One fault usually shows in both, and breaks many connections.  So ``losses`` keeps one
+example of each kind of failure, and ``with_outcomes`` explains the examples and merges the causes
+into the findings of the checks, so that each fault is reported once.
+"""
 
 from __future__ import annotations
 
@@ -27,131 +33,190 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_o
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Exchange, Failure
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.attempt import Exchange, Failure, Flow
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 # The different failures that are explained; each can take a few milliseconds.
 MAX_LOSSES: Final = 48
 # These settings exist to reject some clients.
 _INTENDED: Final = (FindingKind.SOURCE_RANGES, FindingKind.PINGS_IGNORED)
+# A larger share would be printed as "About 100 %".
+_NEARLY_ALL_PERCENT: Final = 99.5
 
 
 def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Attempt]:
-    """Return one example of each way of failing, except where a policy works as written."""
-    found: dict[object, Attempt] = {}
+    """Return one example of each kind of failure, except where a policy works as written."""
+    examples: dict[object, Attempt] = {}
     for failure in failures:
         view = evidence.of_version(version_of(failure.flow.address))
-        pod = view.pods_by_address.get(failure.flow.address)
-        # A kubelet's probe has consequences of its own.
-        is_kubelets = pod and dig(pod, "status", "hostIP") == failure.flow.source
+        probed_pod = _pod_probed_by_kubelet(failure.flow, view)
         for exchange in failure.exchanges:
-            way = _way_of_failing(exchange), failure.flow.address if is_kubelets else ""
-            if way in found or len(found) == MAX_LOSSES:
+            # A kubelet's failed probe makes its pod unready, so each pod needs an example.
+            kind = _kind_of_failure(exchange), probed_pod
+            if kind in examples or len(examples) == MAX_LOSSES:
                 continue
             attempt = attempt_of(failure, exchange, view)
             if not is_intended(attempt, view):
-                found[way] = attempt
-    return [*found.values()]
+                examples[kind] = attempt
+    return list(examples.values())
 
 
-def _way_of_failing(exchange: Exchange) -> object:
-    """Return where and why a packet ended; unless a rule dropped it, also what it was for."""
+def _pod_probed_by_kubelet(flow: Flow, evidence: Evidence) -> str:
+    """Return a flow's destination if it is a pod and the source is that pod's node, else ""."""
+    pod = evidence.pods_by_address.get(flow.address)
+    if pod and dig(pod, "status", "hostIP") == flow.source:
+        return flow.address
+    return ""
+
+
+def _kind_of_failure(exchange: Exchange) -> object:
+    """Return a value that is equal for exchanges that failed at one place for one reason."""
     end = journey_of(exchange).end
     if end is None:
         return exchange.address, exchange.port
-    what = end["rule"]["text"] if end["rule"] else end["header"]["dst"]
-    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what
+    # One rule drops the packets for many destinations, whereas each may lack its own route.
+    detail = end["rule"]["text"] if end["rule"] else end["header"]["dst"]
+    return end["node"], end["netns"], end["reason"], version_of(exchange.address), detail
 
 
 def attempt_of(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
+    """Return the attempt that a trace of one failed path of a flow would have made."""
     flow = failure.flow
-    client = Client(flow.node, flow.node, flow.source)
+    client = Client(label=flow.node, node=flow.node, ip=flow.source)
     if pod := evidence.pods_by_address.get(flow.source):
-        client = Client(label(pod), flow.node, flow.source, name_of(pod), namespace_of(pod))
+        client = client._replace(label=label(pod), pod=name_of(pod), namespace=namespace_of(pod))
     target = Destination(with_port(flow.address, flow.port), flow.address, flow.port, flow.protocol)
-    frontend = frontend_of(exchange, evidence)
-    obj = frontend.service if frontend else evidence.pods_by_address.get(flow.address)
-    if obj is not None:
-        kind = "Service" if frontend else "Pod"
-        target = target._replace(kind=kind, name=name_of(obj), namespace=namespace_of(obj))
+    if frontend := frontend_of(exchange, evidence):
+        target = _standing_for(target, "Service", frontend.service)
+    elif server := evidence.pods_by_address.get(flow.address):
+        target = _standing_for(target, "Pod", server)
     return Attempt(client, target, exchanges=(exchange,), share=failure.share)
 
 
+def _standing_for(target: Destination, kind: str, obj: Object) -> Destination:
+    """Return the destination, marked as standing for a Kubernetes object."""
+    return target._replace(kind=kind, name=name_of(obj), namespace=namespace_of(obj))
+
+
 def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:
-    """Return the findings of the checks, and the causes of losses that are not among them."""
-    found = causes.examine(evidence)
+    """Return the findings of the checks, and the causes of losses that are not among them.
+
+    A loss without a known cause is reported only if no other loss at its place has one.
+    """
+    findings = causes.examine(evidence)
+    # The keys are a machine, and its kernel's reason for the drop.
     unexplained: dict[tuple[str, str], Finding] = {}
     explained: set[tuple[str, str]] = set()
     for attempt in lost:
         view = evidence.of_version(version_of(attempt.client.ip))
-        end = journey_of(attempt.exchanges[0]).end
-        place = (end["node"], end["reason"]) if end else (attempt.client.node, "")
+        node, reason = attempt.client.node, ""
+        if end := journey_of(attempt.exchanges[0]).end:
+            node, reason = end["node"], end["reason"]
         cause = causes.explain(attempt, view)
         if cause is None or cause.depth is Depth.UNKNOWN:
-            unexplained.setdefault(place, _unexplained(attempt, place[0], view))
-            continue
-        explained.add(place)
-        if cause.kind == FindingKind.POLICY_SERVICE_PORT:
-            cause = replace(cause, kind=FindingKind.POLICY_PORT)
-        cause = _as_obstacle(cause, attempt, view)
-        cause = replace(cause, is_note=_is_valid(cause, attempt))
-        same = next((each for each in found if _marks(cause) & _marks(each)), None)
-        # An unusual state that makes traffic fail is more than a note.
-        if same is None or (same.is_note and not cause.is_note):
-            found = [each for each in found if each is not same]
-            found.append(same := with_effect(cause, f"{_what_fails(attempt)}."))
-        found = _with_consequences(same, found, attempt, view)
-    found += (each for place, each in unexplained.items() if place not in explained)
-    return causes.ranked(found)
+            unexplained.setdefault((node, reason), _unexplained(attempt, node, view))
+        else:
+            explained.add((node, reason))
+            findings = _with_cause(findings, _generalized(cause, attempt, view), attempt, view)
+    for place, finding in unexplained.items():
+        if place not in explained:
+            findings.append(finding)
+    return causes.ranked(findings)
 
 
 def unchecked(machine: str, error: str) -> Finding:
     """Return the note about a machine that did not follow the flows."""
     cause = f"The connections through {machine} were not checked ({error})"
     remedy = "Try again. If an earlier release started the machine, restart it."
-    found = about_machine(FindingKind.NOT_CHECKED, Depth.UNKNOWN, machine, cause, remedy)
-    return replace(found, is_note=True)
+    finding = about_machine(FindingKind.NOT_CHECKED, Depth.UNKNOWN, machine, cause, remedy)
+    return replace(finding, is_note=True)
 
 
 def joined(checked: Sequence[Finding], earlier: Iterable[Finding]) -> list[Finding]:
-    """Add the earlier findings that the checks do not have now."""
-    known = {mark for each in checked for mark in _marks(each)}
-    others = (each for each in earlier if known.isdisjoint(_marks(each)))
+    """Return the findings of new checks, and the ``earlier`` findings about other faults."""
+    known: set[object] = set()
+    for finding in checked:
+        known |= _identifiers(finding)
+    others = [finding for finding in earlier if known.isdisjoint(_identifiers(finding))]
     return causes.ranked((*checked, *others))
 
 
-def _with_consequences(
-    root: Finding, found: Sequence[Finding], attempt: Attempt, evidence: Evidence
+def _generalized(cause: Finding, attempt: Attempt, evidence: Evidence) -> Finding:
+    """Turn the cause of one attempt into a finding about the cluster, as the checks report it."""
+    if cause.kind == FindingKind.POLICY_SERVICE_PORT:
+        cause = replace(cause, kind=FindingKind.POLICY_PORT)
+    cause = _as_obstacle(cause, attempt, evidence)
+    return replace(cause, is_note=_is_harmless(cause, attempt))
+
+
+def _with_cause(
+    findings: Sequence[Finding], cause: Finding, attempt: Attempt, evidence: Evidence
 ) -> list[Finding]:
-    """Make effects of the sessions and the kubelet's probes that take the way of a lost flow."""
-    client, target = attempt.client, attempt.destination
-    ends = {client.node, machine_with(evidence, target.host)}
+    """Add the cause of an attempt to the findings, unless they already report that fault."""
+    root = _same_fault(cause, findings)
+    # An unusual state that makes traffic fail is more than a note.
+    if root is None or (root.is_note and not cause.is_note):
+        others = [finding for finding in findings if finding is not root]
+        root = with_effect(cause, f"{_what_fails(attempt)}.")
+        findings = [*others, root]
+    return _with_consequences(root, findings, attempt, evidence)
 
-    def follows(each: Finding) -> bool:
-        if root.is_note or root.depth >= each.depth:
-            return False
-        if each.kind in (FindingKind.SESSION_DOWN, FindingKind.LINK_BROKEN):
-            return {each.node, each.peer} == ends
-        is_probed = each.subject == (target.kind, target.name, target.namespace) and len(ends) == 1
-        return (is_probed or each.subject == root.subject) and each.kind == FindingKind.POD_PROBE
 
-    merged = replace(root, effects=(*root.effects, *(e.cause for e in found if follows(e))))
-    return [merged if each is root else each for each in found if not follows(each)]
+def _same_fault(cause: Finding, findings: Sequence[Finding]) -> Finding | None:
+    """Return the first finding that is about the same fault as ``cause``, or None."""
+    for finding in findings:
+        if _identifiers(cause) & _identifiers(finding):
+            return finding
+    return None
+
+
+def _with_consequences(
+    root: Finding, findings: Sequence[Finding], attempt: Attempt, evidence: Evidence
+) -> list[Finding]:
+    """Turn the findings that follow from the cause of a lost flow into effects of that ``root``."""
+    ends = {attempt.client.node, machine_with(evidence, attempt.destination.host)}
+    effects = list(root.effects)
+    remaining = []
+    for finding in findings:
+        if _follows_from(root, finding, attempt.destination, ends):
+            effects.append(finding.cause)
+        else:
+            remaining.append(finding)
+    merged = replace(root, effects=tuple(effects))
+    return [merged if finding is root else finding for finding in remaining]
+
+
+def _follows_from(root: Finding, finding: Finding, target: Destination, ends: set[str]) -> bool:
+    """Return whether a finding is a failed session or kubelet's probe on the path of a lost flow.
+
+    ``root`` is the cause of the loss, and ``ends`` are the machines of the flow's two ends.
+    """
+    if root.is_note or root.depth >= finding.depth:
+        return False
+    if finding.kind in (FindingKind.SESSION_DOWN, FindingKind.LINK_BROKEN):
+        return {finding.node, finding.peer} == ends
+    if finding.kind != FindingKind.POD_PROBE:
+        return False
+    is_target = finding.subject == (target.kind, target.name, target.namespace)
+    is_within_node = len(ends) == 1
+    return (is_target and is_within_node) or finding.subject == root.subject
 
 
 def _as_obstacle(cause: Finding, attempt: Attempt, evidence: Evidence) -> Finding:
     """Return the failed link, firewall or kernel state of which a cause is one instance."""
     exchange = attempt.exchanges[0]
-    near, far = attempt.client.node, machine_with(evidence, exchange.endpoint or exchange.address)
-    for each in obstacles(evidence):
-        is_at_place = cause.node in each.nodes or (each.is_physical and each.separates(near, far))
-        if each.finding.depth == cause.depth and is_at_place:
-            return each.finding
+    near = attempt.client.node
+    far = machine_with(evidence, exchange.endpoint or exchange.address)
+    for obstacle in obstacles(evidence):
+        if obstacle.finding.depth != cause.depth:
+            continue
+        if cause.node in obstacle.nodes or (obstacle.is_physical and obstacle.separates(near, far)):
+            return obstacle.finding
     return cause
 
 
-def _is_valid(cause: Finding, attempt: Attempt) -> bool:
-    """Whether no real client is known to suffer from a cause."""
+def _is_harmless(cause: Finding, attempt: Attempt) -> bool:
+    """Return whether no real client is known to suffer from a cause, so that it is only a note."""
     if cause.kind == FindingKind.TRAFFIC_POLICY:
         return not attempt.client.pod
     # A ping only represents the traffic of a pod that serves no port.
@@ -159,26 +224,34 @@ def _is_valid(cause: Finding, attempt: Attempt) -> bool:
     return is_filtered_ping or cause.kind in _INTENDED
 
 
-def _marks(finding: Finding) -> set[object]:
+def _identifiers(finding: Finding) -> set[object]:
     """Return values of which the findings about one fault share at least one."""
     return {finding.problem, finding.remedy, (finding.kind, finding.subject)}
 
 
 def _what_fails(attempt: Attempt) -> str:
-    client, target = attempt.client, attempt.destination
+    """Return a sentence, without a period, about the connections that an attempt represents."""
+    target = attempt.destination
     percent = attempt.share * 100
-    which = "Connections" if percent > 99.5 else f"About {percent:.0f} % of the connections"
-    name = f"{target.kind} {target.name} ({target.label})" if target.kind else target.label
-    return f"{which} from {client.label} to {name} fail"
+    connections = "Connections"
+    if percent <= _NEARLY_ALL_PERCENT:
+        connections = f"About {percent:.0f} % of the connections"
+    name = target.label
+    if target.kind:
+        name = f"{target.kind} {target.name} ({target.label})"
+    return f"{connections} from {attempt.client.label} to {name} fail"
 
 
 def _unexplained(attempt: Attempt, node: str, evidence: Evidence) -> Finding:
+    """Describe a loss at ``node`` whose cause is unknown, and suggest a trace of it."""
     client, target = attempt.client, attempt.destination
-    seen = symptoms.last_hop(attempt.exchanges[0], evidence.pod_names)
-    options = ["-v", *(("--udp",) if target.protocol == "udp" else ())]
-    options += ("-n", client.namespace) if client.namespace != "default" else ()
+    last_hop = symptoms.last_hop(attempt.exchanges[0], evidence.pod_names)
+    cause = f"{_what_fails(attempt)} for an unknown reason; {last_hop}"
+    options = ["-v"]
+    if target.protocol == "udp":
+        options.append("--udp")
+    if client.namespace != "default":
+        options += ["-n", client.namespace]
     trace = suggest("trace", *options, client.pod or client.node, target.label)
-    cause = f"{_what_fails(attempt)} for an unknown reason; {seen}"
-    return about_machine(
-        FindingKind.TRAFFIC_LOST, Depth.UNKNOWN, node, cause, f"See each step: {trace}"
-    )
+    remedy = f"See each step: {trace}"
+    return about_machine(FindingKind.TRAFFIC_LOST, Depth.UNKNOWN, node, cause, remedy)

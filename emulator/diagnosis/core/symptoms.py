@@ -8,7 +8,7 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.client.trace_text import heading, last_seen
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.journey import journey_of
-from podwire.emulator.diagnosis.core.path import duration
+from podwire.emulator.diagnosis.core.step_texts import duration
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:

@@ -1,5 +1,6 @@
 """Explains packets that the kernels of nodes and pods lose, or the links between them.
 
-``checks`` needs no probe.  ``loss`` is the way of a lost packet; ``foreign_rules`` explains it by
-a user's rule.
+``checks`` finds the faults that a kernel's state shows without any probe, such as a full conntrack
+table.  ``loss`` describes the path of one lost packet, and is the input of the ``explainers``.
+``foreign_rules`` explains such a loss by an iptables rule that a user has added.
 """

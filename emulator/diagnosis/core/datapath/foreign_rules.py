@@ -1,16 +1,21 @@
-"""Explains what users' iptables rules have done to a lost packet."""
+"""Explains what *foreign* iptables rules, which a user has added, did to a lost packet.
+
+``dropping`` covers a rule that dropped the packet itself.  ``diverting`` covers one that changed
+its address, mark or tracking, so that it was lost later.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
-from podwire.emulator.diagnosis.core.journey import destination_of, place_of
+from podwire.emulator.diagnosis.core.journey import destination_of, outermost_header, place_of
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, on_node, reported
-from podwire.emulator.diagnosis.core.path import TUNNELS, rule_text
 from podwire.emulator.diagnosis.core.places import place_at, place_with
 from podwire.emulator.diagnosis.core.services.addresses import services_at
+from podwire.emulator.diagnosis.core.step_texts import TUNNELS, rule_text
 from podwire.emulator.net.rule_text import REPLIES, accepting, parse_rule, saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
@@ -22,65 +27,109 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.host.control.node_state import Mismatch
     from podwire.emulator.net.steps import MatchedRule
 
 # By target: what a rule does to a packet that passes it, the most consequential first.
 _EFFECTS: Final = {
-    **dict.fromkeys(("DNAT", "REDIRECT"), "redirects packets for {asked} to {destination}"),
+    **dict.fromkeys(("DNAT", "REDIRECT"), "redirects packets for {dialed} to {destination}"),
     **dict.fromkeys(("SNAT", "MASQUERADE"), "changes the source to {source}"),
-    **dict.fromkeys(("NOTRACK", "CT"), "exempts packets for {asked} from connection tracking"),
-    **dict.fromkeys(("MARK", "CONNMARK"), "marks packets for {asked}"),
-    **dict.fromkeys(("ACCEPT", "RETURN"), "lets packets for {asked} bypass the daemons' rules"),
+    **dict.fromkeys(("NOTRACK", "CT"), "exempts packets for {dialed} from connection tracking"),
+    **dict.fromkeys(("MARK", "CONNMARK"), "marks packets for {dialed}"),
+    **dict.fromkeys(("ACCEPT", "RETURN"), "lets packets for {dialed} bypass the daemons' rules"),
 }
+# A rule can block several kinds of traffic on each machine that a remedy repairs.
+_MAX_COMMANDS: Final = 4 * MAX_REPAIRED
 
 
-def unblocking(place: NetworkNamespace, drop: Step, evidence: Evidence) -> tuple[str, str]:
-    """Return the advice for a foreign rule's drop, and its commands for all machines alike."""
+class Unblocking(NamedTuple):
+    """What to do about a rule that drops packets, and the command line that does it."""
+
+    advice: str
+    commands: str
+
+
+class _Match(NamedTuple):
+    """A rule that matched a packet, and the packet's next step."""
+
+    rule: MatchedRule
+    after: Step
+
+
+def unblocking(place: NetworkNamespace, drop: Step, evidence: Evidence) -> Unblocking:
+    """Return the remedy for a foreign rule's drop, on all machines that have that rule."""
     rule = drop["rule"]
     assert rule is not None
-    where = ("default-deny", f"{rule['table']} {rule['chain']}", str(rule["number"]))
-    ends = place.state.get("deviations", ())
-    end = next((e for e in ends if (e["kind"], e["subject"], e["wanted"]) == where), None)
-    if end is None:
-        advice = "Remove the rule" if rule["number"] else "Reset the policy"
-        first = _removal(place, rule)
-    else:
+    # A firewall that denies by default is meant to stay, so it gets an exception.
+    if default_deny := _default_deny(place, rule):
         advice = "Accept this traffic"
-        accept = accepting(rule["chain"], _match(drop, rule, evidence))
-        first = str(place.command((*reported(end["repair"]), *accept)))
-    # The machines know what else the same rule blocks.
-    commands = [first]
-    for name in dict.fromkeys((place.node, *evidence.nodes) if place.is_machine else ()):
-        blocked = evidence.nodes[name]["blocked"]
-        same = (e for e in blocked if saved_arguments(e["rule"]) == _arguments(rule, "-A", "DROP"))
-        commands += [on_node(name, [reported(each["repair"])]) for each in same]
-    return advice, " && ".join([*dict.fromkeys(commands)][: 4 * MAX_REPAIRED])
+        accept = accepting(rule["chain"], _match_options(drop, rule, evidence))
+        command = str(place.command((*reported(default_deny["repair"]), *accept)))
+    else:
+        advice = "Remove the rule" if rule["number"] else "Reset the policy"
+        command = _removal(place, rule)
+    distinct = list(dict.fromkeys((command, *_repairs_of_machines(place, rule, evidence))))
+    return Unblocking(advice, " && ".join(distinct[:_MAX_COMMANDS]))
 
 
-def _match(drop: Step, rule: MatchedRule, evidence: Evidence) -> str:
-    """Return the options of a rule for the traffic to which a packet belongs."""
-    header = drop["outer"] or drop["header"]
-    protocol = {"ipip": "4"}.get(header["protocol"], header["protocol"])
-    if protocol == "icmp" and evidence.version == 6:
+def _default_deny(place: NetworkNamespace, rule: MatchedRule) -> Mismatch | None:
+    """Return the node's report that a rule drops all that is left at a chain's end, or None."""
+    chain = f"{rule['table']} {rule['chain']}"
+    for deviation in place.state.get("deviations", ()):
+        is_this_rule = deviation["subject"] == chain and deviation["wanted"] == str(rule["number"])
+        if deviation["kind"] == "default-deny" and is_this_rule:
+            return deviation
+    return None
+
+
+def _repairs_of_machines(
+    place: NetworkNamespace, rule: MatchedRule, evidence: Evidence
+) -> Iterator[str]:
+    """Yield the commands for the traffic that machines report as blocked by an equal rule."""
+    if not place.is_machine:
+        return
+    arguments = _arguments(rule, operation="-A", policy="DROP")
+    for name in dict.fromkeys((place.node, *evidence.nodes)):
+        for blocked in evidence.nodes[name]["blocked"]:
+            if saved_arguments(blocked["rule"]) == arguments:
+                yield on_node(name, [reported(blocked["repair"])])
+
+
+def _match_options(drop: Step, rule: MatchedRule, evidence: Evidence) -> str:
+    """Return the options of an iptables rule for the traffic to which a dropped packet belongs."""
+    header = outermost_header(drop)
+    protocol = header["protocol"]
+    if protocol == "ipip":
+        protocol = "4"
+    elif protocol == "icmp" and evidence.version == 6:
         protocol = "ipv6-icmp"
-    if drop["direction"] != "request" and not drop["outer"]:
-        is_tracked = rule["table"] != "raw"
-        return REPLIES if is_tracked else f"-s {header['src']} -d {header['dst']} -p {protocol}"
-    port = f" --dport {header['dport']}" if protocol in ("tcp", "udp") else ""
-    ends = "" if drop["outer"] else f"-s {header['src']} -d {header['dst']} "
-    return f"{ends}-p {protocol}{port}"
+    service = f"-p {protocol}"
+    if protocol in ("tcp", "udp"):
+        service += f" --dport {header['dport']}"
+    if drop["outer"]:
+        return service  # all nodes need the tunnel, not only these two
+    ends = f"-s {header['src']} -d {header['dst']}"
+    if drop["direction"] == "request":
+        return f"{ends} {service}"
+    # The table raw comes before connection tracking.
+    if rule["table"] == "raw":
+        return f"{ends} -p {protocol}"
+    return REPLIES
 
 
 def _arguments(rule: MatchedRule, operation: str, policy: str) -> list[str]:
-    """Return iptables' arguments for an operation on a rule, or for a policy if it is one."""
+    """Return iptables' arguments for an ``operation`` on a rule, or to set a chain's ``policy``."""
     table = [] if rule["table"] == "filter" else ["-t", rule["table"]]
-    if not rule["number"]:
+    is_policy = not rule["number"]
+    if is_policy:
         return [*table, "-P", rule["chain"], policy]
     return [*table, operation, rule["chain"], *saved_arguments(rule["text"])]
 
 
 def _removal(place: NetworkNamespace, rule: MatchedRule) -> str:
-    return str(place.command(("iptables", *_arguments(rule, "-D", "ACCEPT"))))
+    """Return the command that deletes a rule, or resets a chain's policy."""
+    arguments = _arguments(rule, operation="-D", policy="ACCEPT")
+    return str(place.command(("iptables", *arguments)))
 
 
 def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
@@ -91,12 +140,12 @@ def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
     verb = "rejects" if rule["verdict"] == "REJECT" else "drops"
     if parse_rule(rule["text"]).is_random:
         verb = f"sometimes {verb}"
-    cause = f"{place}'s firewall {verb} {_traffic(drop, evidence)} by {rule_text(rule)}"
-    remedy = ": ".join(unblocking(place, drop, evidence))
-    return place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, remedy)
+    cause = f"{place}'s firewall {verb} {_traffic_name(drop, evidence)} by {rule_text(rule)}"
+    advice, commands = unblocking(place, drop, evidence)
+    return place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, f"{advice}: {commands}")
 
 
-def _traffic(drop: Step, evidence: Evidence) -> str:
+def _traffic_name(drop: Step, evidence: Evidence) -> str:
     """Name the traffic to which a dropped packet belongs."""
     header, outer = drop["header"], drop["outer"]
     if outer is not None:
@@ -111,48 +160,61 @@ def _traffic(drop: Step, evidence: Evidence) -> str:
     return f"{protocol} packets to {destination_of(header)}"
 
 
-def _effective(loss: Loss) -> Iterator[tuple[MatchedRule, Step]]:
-    """Yield the foreign rules that may have changed the packet's fate, with the next step."""
-    for step, after in zip(loss.steps, loss.steps[1:], strict=False):
+def _effective_matches(loss: Loss) -> Iterator[_Match]:
+    """Yield the foreign rules that may have changed the fate of a lost packet."""
+    for step, after in pairwise(loss.steps):
         rule = step["rule"]
         if rule is None or rule["owner"] != RuleOwner.USER or rule["verdict"] not in _EFFECTS:
             continue
-        if rule["verdict"] in ("DNAT", "REDIRECT"):
-            matters = after["event"] == "dnat"
-        elif rule["verdict"] in ("SNAT", "MASQUERADE"):
-            is_outer = step["outer"] is not None and loss.address != loss.target
-            is_checked = loss.depends_on_rules and not loss.is_untranslated
-            matters = after["event"] == "snat" and (is_checked or is_outer)
-        elif rule["verdict"] in ("ACCEPT", "RETURN") and rule["table"] != "nat":
-            matters = loss.rule is not None and step in loss.steps_at(loss.place)
-        else:
-            matters = loss.depends_on_rules
-        if matters:
-            yield rule, after
+        if _is_effective(rule, step, after, loss):
+            yield _Match(rule, after)
+
+
+def _is_effective(rule: MatchedRule, step: Step, after: Step, loss: Loss) -> bool:
+    """Return whether the rule that matched in ``step`` may have changed the packet's fate."""
+    if rule["verdict"] in ("DNAT", "REDIRECT"):
+        return after["event"] == "dnat"
+    if rule["verdict"] in ("SNAT", "MASQUERADE"):
+        # The source does not decide whether a Service's address is translated.
+        is_source_checked = loss.depends_on_rules and not loss.is_untranslated
+        is_lost_in_tunnel = step["outer"] is not None and loss.address != loss.target
+        return after["event"] == "snat" and (is_source_checked or is_lost_in_tunnel)
+    if rule["verdict"] in ("ACCEPT", "RETURN") and rule["table"] != "nat":
+        # Such a rule harms only by skipping one that a later rule in its namespace relies on.
+        return loss.rule is not None and place_of(step) == loss.place.key
+    return loss.depends_on_rules
 
 
 def is_redirected(loss: Loss) -> bool:
-    """Whether a foreign rule has changed the packet's destination."""
-    return any(after["event"] == "dnat" for _, after in _effective(loss))
+    """Return whether a foreign rule has changed the destination of a lost packet."""
+    return any(match.after["event"] == "dnat" for match in _effective_matches(loss))
 
 
 def diverting(loss: Loss, evidence: Evidence) -> Finding | None:
     """Describe a foreign rule that has translated, untracked, marked or exempted a lost packet."""
-    ranked = sorted(_effective(loss), key=lambda each: [*_EFFECTS].index(each[0]["verdict"]))
-    if not ranked or not (place := place_at(evidence, *place_of(ranked[0][1]))):
+    matches = list(_effective_matches(loss))
+    if not matches:
         return None
-    (rule, after), address = ranked[0], loss.exchange.address
-    header, services = after["outer"] or after["header"], services_at(address, evidence)
-    effect = _EFFECTS[rule["verdict"]].format(
-        asked=f"Service {label(services[0])}" if services else address,
-        destination=destination_of(header),
-        source=header["src"],
-    )
-    is_bypass = loss.is_untranslated and after["event"] != "dnat"
-    so = "the address is not translated" if is_bypass else loss.fate
+    ranking = list(_EFFECTS)
+    match = min(matches, key=lambda match: ranking.index(match.rule["verdict"]))
+    place = place_at(evidence, *place_of(match.after))
+    if place is None:
+        return None
+    cause = f"{place} {_effect_text(match, loss, evidence)} ({rule_text(match.rule)})"
+    remedy = f"Correct or remove the rule: {_removal(place, match.rule)}"
+    kind, consequence = FindingKind.FOREIGN_NAT, loss.fate
+    if loss.is_untranslated and match.after["event"] != "dnat":
+        kind, consequence = FindingKind.SERVICE_BYPASSED, "the address is not translated"
     if loss.rule is not None:
-        so = f"{loss.place}'s rules or policies drop the packets"
-    kind = FindingKind.SERVICE_BYPASSED if is_bypass else FindingKind.FOREIGN_NAT
-    remedy = f"Correct or remove the rule: {_removal(place, rule)}"
-    cause = f"{place} {effect} ({rule_text(rule)})"
-    return place.finding(kind, Depth.FIREWALL, cause, remedy, so=so)
+        consequence = f"{loss.place}'s rules or policies drop the packets"
+    return place.finding(kind, Depth.FIREWALL, cause, remedy, so=consequence)
+
+
+def _effect_text(match: _Match, loss: Loss, evidence: Evidence) -> str:
+    """Return what a rule does to the packets, as a predicate."""
+    dialed = loss.exchange.address
+    if services := services_at(dialed, evidence):
+        dialed = f"Service {label(services[0])}"
+    header = outermost_header(match.after)
+    template = _EFFECTS[match.rule["verdict"]]
+    return template.format(dialed=dialed, destination=destination_of(header), source=header["src"])

@@ -1,4 +1,9 @@
-"""The way of a lost packet: the namespaces, devices and addresses that had a part in it."""
+"""Describes the path of a lost packet: the namespaces, devices and addresses that had a part in it.
+
+A kernel usually has many harmless changes.  To find the one that lost a packet, the explainers ask
+a ``Loss`` what the packet depended on.  For example, a device that is down can be the cause only if
+it is among ``devices_at`` one of the ``places``.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.journey import journey_of, place_of
+from podwire.emulator.diagnosis.core.journey import journey_of, outermost_header, place_of
 from podwire.emulator.diagnosis.core.places import machine_with, place_at, place_with
 from podwire.emulator.diagnosis.core.policies.drops import dropped_flow
 from podwire.emulator.diagnosis.core.policies.evaluation import end_at, is_allowed
@@ -17,24 +22,25 @@ from podwire.emulator.net.steps import DropOrigin, RuleOwner
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from podwire.agents.networkpolicy.core.flows import Flow
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import NetworkNamespace
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.net.steps import MatchedRule
 
-_OF_ROUTES: Final = ("no_route", "blackhole", "unreachable", "prohibited")
-# Drops that name their own cause.
-_SELF_EVIDENT: Final = ("qdisc_drop", "link_broken", "conntrack_full", "nat_exhausted")
-_SPREAD: Final = ("foreign-route", "foreign-address")
-_NO_ENDPOINTS: Final = (RuleOwner.KUBE_PROXY, "netfilter_reject")
+# The reasons for a drop that result from a lookup in the routing table.
+_ROUTING_DROPS: Final = ("no_route", "blackhole", "unreachable", "prohibited")
+# The reasons for a drop that name their own cause.
+_SELF_EVIDENT_DROPS: Final = ("qdisc_drop", "link_broken", "conntrack_full", "nat_exhausted")
+# The kinds of deviations that BIRD announces to other machines.
+_ANNOUNCED_DEVIATIONS: Final = ("foreign-route", "foreign-address")
 
 
 def losses_of(attempt: Attempt, evidence: Evidence) -> Iterator[Loss]:
     """Yield the packets of an attempt that were lost or never sent, except DNS queries."""
-    failed = [each for each in attempt.exchanges if each.failed and each.purpose != "lookup"]
-    # A probe whose retransmission succeeded was lost all the same.
-    for exchange in (*failed, *(replace(each, result="timeout") for each in attempt.losses)):
+    for exchange in _lost_exchanges(attempt):
         end = journey_of(exchange).end
         if end is not None:
             place = place_at(evidence, *place_of(end))
@@ -46,110 +52,179 @@ def losses_of(attempt: Attempt, evidence: Evidence) -> Iterator[Loss]:
             yield Loss(exchange, place, evidence)
 
 
-class Loss:
-    """A request or reply that ended at ``place``; without ``end``, the client could not send it.
+def _lost_exchanges(attempt: Attempt) -> Iterator[Exchange]:
+    for exchange in attempt.exchanges:
+        if exchange.failed and exchange.purpose != "lookup":
+            yield exchange
+    # A probe whose retransmission succeeded was lost all the same.
+    for exchange in attempt.losses:
+        yield replace(exchange, result="timeout")
 
-    ``reason`` is that of the drop, "not-sent", or "" if the packet was not seen again.
-    """
+
+class Loss:
+    """A request or reply that ended at ``place``."""
 
     def __init__(self, exchange: Exchange, place: NetworkNamespace, evidence: Evidence) -> None:
         self.exchange = exchange
         self.place: NetworkNamespace = place
         self.evidence = evidence
         self.journey = journey_of(exchange)
-        self.end = end = self.journey.end
-        self.steps = self.journey.steps[: self.journey.steps.index(end) + 1] if end else ()
-        self.rule = end["rule"] if end and end["event"] == "drop" else None
-        self.is_reply = end is not None and end["direction"] == "reply"
-        header = end and (end["outer"] or end["header"])
-        self.source, self.address = (header["src"], header["dst"]) if header else ("", "")
-        self.address = self.address or exchange.address
-        # The address after translation, and the machine that has it.
-        self.target = end["header"]["dst"] if end else exchange.address
-        self.far = machine_with(evidence, self.target)
-        # The last lookup of a neighbor; the packet got past the earlier ones.
-        self.neighbour = next((s for s in reversed(self.steps) if s["event"] == "neigh"), None)
-        self.next_hop = self.neighbour["next_hop"] if self.neighbour else ""
-        self.reason = end["reason"] if end else "not-sent"
-        if end is not None and end["event"] == "neigh" and not end["mac"]:
+        # The last step of the packet.  It is None if the client could not send the packet, and
+        # the following attributes then keep these values.
+        self.end = self.journey.end
+        # The steps up to ``end``.
+        self.steps: tuple[Step, ...] = ()
+        # The kernel's reason for the drop; "" if the packet was just not seen again.
+        self.reason = "not-sent"
+        # The rule that dropped the packet.
+        self.rule: MatchedRule | None = None
+        self.is_reply = False
+        # The addresses by which the packet was last routed; in a tunnel, those of the tunnel.
+        self.source = ""
+        self.address = exchange.address
+        # The packet's own destination after translation.
+        self.target = exchange.address
+        # The last lookup of a neighbor, and its address; the packet got past the earlier ones.
+        self.neighbour: Step | None = None
+        self.next_hop = ""
+        if self.end is not None:
+            self._read_steps_until(self.end)
+        self.target_machine = machine_with(evidence, self.target)
+
+    def _read_steps_until(self, end: Step) -> None:
+        self.steps = self.journey.steps[: self.journey.steps.index(end) + 1]
+        self.reason = end["reason"]
+        if end["event"] == "neigh" and not end["mac"]:
             self.reason = "neigh_failed"
+        if end["event"] == "drop":
+            self.rule = end["rule"]
+        self.is_reply = end["direction"] == "reply"
+        header = outermost_header(end)
+        self.source = header["src"]
+        self.address = header["dst"] or self.address
+        self.target = end["header"]["dst"]
+        for step in self.steps:
+            if step["event"] == "neigh":
+                self.neighbour = step
+                self.next_hop = step["next_hop"]
 
     @cached_property
     def places(self) -> list[NetworkNamespace]:
-        """The namespaces that the packet has passed, the last first, and those that await it."""
-        evidence, passed = self.evidence, dict.fromkeys(map(place_of, reversed(self.steps)))
-        found = [self.place, *(place_at(evidence, *each) for each in passed)]
-        found += (place_with(evidence, each) for each in (self.next_hop, self.address, self.target))
-        found += [place_at(evidence, each.node) for each in found if each]
-        # BGP spreads the foreign routes and addresses of other machines.
-        for name, node in evidence.nodes.items() if self.learned else ():
-            foreign = (
-                e for e in node["namespaces"][0].get("deviations", ()) if e["kind"] in _SPREAD
-            )
-            if any(each["subject"] in self.learned for each in foreign):
-                found.append(place_at(evidence, name))
-        return [*{(each.node, each.state["name"]): each for each in found if each}.values()]
+        """The namespaces whose state can have lost the packet, the most likely ones first.
+
+        They are those that it has passed, the last one first, those that it was on its way to, the
+        machines of all these, and the machines that have announced a stray route which it took.
+        """
+        evidence = self.evidence
+        candidates: list[NetworkNamespace | None] = [self.place]
+        for node, netns in dict.fromkeys(map(place_of, reversed(self.steps))):
+            candidates.append(place_at(evidence, node, netns))
+        awaiting = (self.next_hop, self.address, self.target)
+        candidates += [place_with(evidence, address) for address in awaiting]
+        machines = [place.node for place in candidates if place]
+        machines += self._announcers()
+        candidates += [place_at(evidence, name) for name in machines]
+        distinct = {place.key: place for place in candidates if place}
+        return list(distinct.values())
+
+    def _announcers(self) -> Iterator[str]:
+        """Yield the machines with a stray route or address that the packet followed through BGP."""
+        if not self.bgp_prefixes:
+            return
+        for name, node in self.evidence.nodes.items():
+            for deviation in node["namespaces"][0].get("deviations", ()):
+                is_announced = deviation["kind"] in _ANNOUNCED_DEVIATIONS
+                if is_announced and deviation["subject"] in self.bgp_prefixes:
+                    yield name
 
     @cached_property
-    def learned(self) -> list[str]:
+    def bgp_prefixes(self) -> list[str]:
         """The prefixes of the routes from BGP that the packet has taken."""
-        return [
-            s["route"]["dst"] for s in self.steps if s["route"] and s["route"]["protocol"] == "bird"
-        ]
+        prefixes = []
+        for step in self.steps:
+            route = step["route"]
+            if route and route["protocol"] == "bird":
+                prefixes.append(route["dst"])
+        return prefixes
 
     @cached_property
     def addresses(self) -> set[str]:
         """The addresses that the packet had, and that of its last next hop."""
-        headers = [each for s in self.steps for each in (s["header"], s["outer"]) if each]
-        found = {ip for each in headers for ip in (each["src"], each["dst"])}
-        return {*found, self.address, self.next_hop} - {""}
+        addresses = {self.address, self.next_hop}
+        for step in self.steps:
+            for header in (step["header"], step["outer"]):
+                if header:
+                    addresses.update((header["src"], header["dst"]))
+        addresses.discard("")
+        return addresses
 
     def steps_at(self, place: NetworkNamespace) -> list[Step]:
-        """Return the steps in a namespace."""
-        return [s for s in self.steps if place_of(s) == (place.node, place.state["name"])]
+        """Return the packet's steps in a namespace."""
+        return [step for step in self.steps if place_of(step) == place.key]
 
     def lookups_at(self, place: NetworkNamespace) -> Iterator[tuple[Step, str]]:
-        """Yield the routing decisions in a namespace, each with its address."""
+        """Yield the routing decisions in a namespace, each with the address that was looked up."""
         for step in self.steps_at(place):
-            if step["event"] in ("route", "ip-rule") or step["reason"] in _OF_ROUTES:
-                yield step, (step["outer"] or step["header"])["dst"]
+            if step["event"] in ("route", "ip-rule") or step["reason"] in _ROUTING_DROPS:
+                yield step, outermost_header(step)["dst"]
 
     def devices_at(self, place: NetworkNamespace) -> set[str]:
-        """Return the devices of a namespace that the packet has passed, or would pass."""
+        """Return the names of a namespace's devices that the packet has passed, or would pass."""
         devices = place.state["devices"]
         if not place.is_machine:
-            return {each["name"] for each in devices if each["kind"] != "lo"}
-        pods = (each for each in self.places if each.node == place.node and not each.is_machine)
-        ends = {each["peer_index"] for pod in pods for each in pod.state["devices"]}
-        used = {name for s in self.steps_at(place) for name in (s["device"], s["in_device"])}
-        used |= {each["name"] for each in devices if each["index"] in ends}
-        used |= {each["master"] for each in devices if each["name"] in used}
-        used |= {each["name"] for ip in self.addresses for each in place.devices_with(ip)}
+            return {device["name"] for device in devices if device["kind"] != "lo"}
+        names = self._veths_at(place)
+        for step in self.steps_at(place):
+            names.update((step["device"], step["in_device"]))
+        # A packet that passes a port also passes its bridge.
+        names |= {device["master"] for device in devices if device["name"] in names}
+        for address in self.addresses:
+            names.update(device["name"] for device in place.devices_with(address))
+        kinds = []
         if self.end is not None and self.end["outer"]:
-            used |= {each["name"] for each in devices if each["kind"] in ("vxlan", "ipip")}
+            kinds += ["vxlan", "ipip"]
         if place.node != self.place.node:
-            used |= {each["name"] for each in devices if each["kind"] == "underlay"}
-        return used
+            kinds.append("underlay")
+        names.update(device["name"] for device in devices if device["kind"] in kinds)
+        return names
+
+    def _veths_at(self, machine: NetworkNamespace) -> set[str]:
+        """Return the names of a machine's devices that lead to the pods among ``places``."""
+        indexes: set[int] = set()
+        for place in self.places:
+            if place.node == machine.node and not place.is_machine:
+                indexes.update(device["peer_index"] for device in place.state["devices"])
+        return {device["name"] for device in machine.state["devices"] if device["index"] in indexes}
 
     def has_reached(self, address: str, since: Step) -> bool:
-        """Whether the packet has arrived where an address belongs, or on that machine."""
-        owner, later = place_with(self.evidence, address), self.steps[self.steps.index(since) :]
-        if owner is not None and owner.node != since["node"]:
+        """Return whether the packet got to the owner of an address, from one of its steps on.
+
+        If the owner is on another machine than that step, getting to its machine suffices.
+        """
+        owner = place_with(self.evidence, address)
+        if owner is None:
+            return False
+        later = self.steps[self.steps.index(since) :]
+        if owner.node != since["node"]:
             return any(step["node"] == owner.node for step in later)
-        return owner is not None and any(step in later for step in self.steps_at(owner))
+        return any(place_of(step) == owner.key for step in later)
 
     @property
     def is_in_transit(self) -> bool:
-        """Whether neither a rule nor a socket has had the last word."""
-        return self.rule is None and (self.reason != "no_socket" or self.address != self.target)
+        """Whether the packet was lost on its way, and not stopped by a rule or a closed port."""
+        if self.rule is not None:
+            return False
+        # The closed port of a tunnel is not the packet's destination.
+        return self.reason != "no_socket" or self.address != self.target
 
     @cached_property
     def is_untranslated(self) -> bool:
         """Whether the request has kept the address of a Service or of a node port."""
-        exchange, evidence = self.exchange, self.evidence
-        if self.is_reply or (self.end and self.target != exchange.address):
+        if self.is_reply or self.target != self.exchange.address:
             return False
-        return exchange.port in evidence.node_ports or bool(services_at(self.target, evidence))
+        if self.exchange.port in self.evidence.node_ports:
+            return True
+        return bool(services_at(self.target, self.evidence))
 
     @property
     def depends_on_rules(self) -> bool:
@@ -160,44 +235,55 @@ class Loss:
     @property
     def is_intended(self) -> bool:
         """Whether the packet would have ended like this in kernels without any deviation."""
-        end, evidence = self.end, self.evidence
+        end = self.end
         if end is None:
             return False
+        # The other origins are injected faults, incidents and the cluster file's loss.
         if end["origin"] not in ("", DropOrigin.RULE, DropOrigin.RP_FILTER):
             return True
-        if self.reason in _SELF_EVIDENT or self.far in evidence.silent:
+        if self.reason in _SELF_EVIDENT_DROPS or self.target_machine in self.evidence.silent:
             return True
-        if self.rule and (self.rule["owner"], self.reason) == _NO_ENDPOINTS:
-            return True
-        if flow := dropped_flow(self.exchange, evidence):
-            client = end_at(self.steps[0]["header"]["src"], flow.source.port, evidence)
-            return not is_allowed(flow, evidence) and not is_allowed(
-                flow._replace(source=client), evidence
-            )
+        is_by_kube_proxy = self.rule is not None and self.rule["owner"] == RuleOwner.KUBE_PROXY
+        if is_by_kube_proxy and self.reason == "netfilter_reject":
+            return True  # the Service has no endpoints
+        if flow := dropped_flow(self.exchange, self.evidence):
+            return self._is_denied_by_policies(flow)
         is_closed = self.reason == "no_socket" and not self.is_reply and not end["outer"]
-        is_owner = place_with(evidence, self.target) == self.place
-        return is_closed and is_owner and not self.is_untranslated
+        is_at_target = place_with(self.evidence, self.target) == self.place
+        return is_closed and is_at_target and not self.is_untranslated
+
+    def _is_denied_by_policies(self, flow: Flow) -> bool:
+        """Return whether policies deny a flow, also from the source that it had before any NAT."""
+        if is_allowed(flow, self.evidence):
+            return False
+        client = end_at(self.steps[0]["header"]["src"], flow.source.port, self.evidence)
+        return not is_allowed(flow._replace(source=client), self.evidence)
 
     @cached_property
     def obstacle(self) -> Finding | None:
-        """What the daemons and machines report about the way, from its last machine."""
-        if self.end is None or not self.far:
+        """The fault that the machines report between the packet's last machine and its target.
+
+        If the packet got to the target's machine, it is the fault between its sender and that one.
+        """
+        far = self.target_machine
+        if self.end is None or not far:
             return None
-        has_crossed = self.end["node"] == self.far
-        first = self.journey.going(self.end["direction"])[0]
-        near = first["node"] if has_crossed else self.end["node"]
-        return (
-            why_unreachable(self.evidence, near, self.far, has_crossed)
-            if near != self.far
-            else None
-        )
+        near = self.end["node"]
+        has_crossed = near == far
+        if has_crossed:
+            near = self.journey.going(self.end["direction"])[0]["node"]
+        if near == far:
+            return None
+        return why_unreachable(self.evidence, near, far, has_crossed)
 
     @property
     def has_obstacle(self) -> bool:
         """Whether a fault of another layer is a better explanation than a mere suspicion."""
         if self.rule is None and not self.is_untranslated:
             return self.reason == "too_big" or self.obstacle is not None
-        return any(e.daemon and self.place.node in e.nodes for e in obstacles(self.evidence))
+        # A failed daemon leaves the rules of its node outdated.
+        faults = obstacles(self.evidence)
+        return any(fault.daemon and self.place.node in fault.nodes for fault in faults)
 
     @property
     def fate(self) -> str:

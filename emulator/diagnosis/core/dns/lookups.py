@@ -24,8 +24,8 @@ from podwire.emulator.diagnosis.core.finding import (
     with_effect,
 )
 from podwire.emulator.diagnosis.core.objects import label, listed, subject
-from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
+from podwire.emulator.diagnosis.core.step_texts import duration
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.userland.dns.core.checks import full_name

@@ -28,12 +28,12 @@ from podwire.emulator.diagnosis.core.objects import (
     selected_pods,
     subject,
 )
-from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
 from podwire.emulator.diagnosis.core.services.sockets import is_closed
+from podwire.emulator.diagnosis.core.step_texts import duration
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.net.addr import Prefix, format_ip
 

@@ -1,5 +1,11 @@
-"""Explains a failed attempt, with the obstacles of the whole cluster at hand.
+"""Explains why an attempt failed or was slow.
 
-Routers and links (``fabric_losses``) come before Services (``service_failures``) and
-kernels (``kernel_losses``).  ``provenance`` finds the changed kernel state on a packet's path.
+An explainer takes an ``Attempt`` and the ``Evidence``.  It returns a ``Finding``, or None if the
+cause is not in its layer.  ``causes.EXPLAINERS`` has the order in which they are tried.
+
+- ``provenance`` looks for changed kernel state on the path of a lost packet.
+- ``fabric_losses`` explains losses at routers, and on the links of a routed cluster.
+- ``service_failures`` explains failures by Services, their endpoints and kube-proxy's rules.
+- ``kernel_losses`` explains a loss by the kernel's reason for the drop, or by a qdisc or link.
+  It leaves packets that exceed an MTU to ``oversized_packets``.
 """

@@ -1,10 +1,16 @@
-"""Explains a probe that ended at a router, or on a link."""
+"""Explains a probe that ended at a router or on a link of a routed cluster.
+
+The *fabric* consists of the routers and the links between machines.  The kind of loss selects the
+explanation: a link or an unresolved next hop, an expired TTL, a missing route, or a route that
+discards packets.  A missing route is usually a symptom, so it is followed back to the failed link
+or session that has withdrawn it.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.text import phrases
@@ -19,7 +25,7 @@ from podwire.emulator.diagnosis.core.finding import (
     as_clause,
     causing,
 )
-from podwire.emulator.diagnosis.core.journey import ROOT
+from podwire.emulator.diagnosis.core.journey import ROOT, place_of
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
@@ -29,10 +35,10 @@ from podwire.emulator.diagnosis.core.objects import (
     punctuated,
 )
 from podwire.emulator.diagnosis.core.obstacle import listed, on_node
-from podwire.emulator.diagnosis.core.path import route_text
 from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.services import addresses, traffic
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.step_texts import route_text
 from podwire.emulator.kube.client.announcements import (
     announced_condition,
     announcement_of,
@@ -43,6 +49,8 @@ from podwire.emulator.net.faults import SPEAKER
 from podwire.emulator.net.steps import DropOrigin
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.datapath.loss import Loss
     from podwire.emulator.diagnosis.core.evidence import Object
@@ -50,248 +58,379 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
     from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.host.control.node_state import Route
-    from podwire.emulator.net.topology import Machine
+    from podwire.emulator.net.steps import ChosenRoute
+    from podwire.emulator.net.topology import Interface, Machine
+
+
+_LINK_DROPS: Final = ("link_broken", "neigh_failed", "device_down")
 
 
 def explain_in_fabric(attempt: Attempt, fabric: Fabric) -> Finding | None:
     """Return the router or link that lost a probe; None if another layer has to explain it."""
-    lost = losses_of(attempt, fabric.evidence)
-    losses = (_FabricLoss(attempt, each, each.end, fabric) for each in lost if each.end)
-    return next(filter(None, (each.cause() for each in losses)), None)
+    for loss in losses_of(attempt, fabric.evidence):
+        if loss.end is None:
+            continue
+        if finding := _FabricLoss(attempt, loss, loss.end, fabric).cause():
+            return finding
+    return None
 
 
 class _FabricLoss:
+    """A lost request or reply, whose last step is ``end``."""
+
     def __init__(self, attempt: Attempt, loss: Loss, end: Step, fabric: Fabric) -> None:
-        self._attempt, self._end, self._fabric = attempt, end, fabric
-        self._evidence, self._address = loss.evidence, loss.address
+        self._attempt = attempt
+        self._end = end
+        self._fabric = fabric
+        self._evidence = loss.evidence
+        self._steps = [step for step in loss.steps if step["direction"] == end["direction"]]
+        # The address by which the packet is routed, and the machine that has it or its pod.
+        self._address = loss.address
         self._ip = parse_address(loss.address)
-        self._steps = [s for s in loss.steps if s["direction"] == end["direction"]]
-        self._target = fabric.topology.by_name.get(machine_with(self._evidence, self._address))
+        self._target = fabric.topology.by_name.get(machine_with(loss.evidence, loss.address))
 
     def cause(self) -> Finding | None:
-        """Return the cause, or None."""
-        end, fabric = self._end, self._fabric
-        is_on_link = end["reason"] in ("link_broken", "neigh_failed", "device_down")
-        if end["event"] != "drop" or is_on_link:
-            return self._on_link()
-        if end["reason"] == "ttl_expired":
-            return self._of_reply(self._loop())
-        if end["node"] not in fabric.routers:
+        """Return the cause of the loss, or None if it is not in the fabric."""
+        name, reason = self._end["node"], self._end["reason"]
+        if self._end["event"] != "drop" or reason in _LINK_DROPS:
+            return self._lost_on_link()
+        if reason == "ttl_expired":
+            return self._with_direction(self._loop())
+        if name not in self._fabric.routers:
             return None
-        if end["reason"] == "no_route":
-            return self._of_reply(self._no_route(end["node"]))
-        found = fabric.lookup(end["node"], self._ip)
-        if found and found["type"] == end["reason"].removesuffix("ed"):
-            return _useless(end["node"], found)
+        if reason == "no_route":
+            return self._with_direction(self._no_route(name))
+        route = self._fabric.lookup(name, self._ip)
+        # The reason names the route's type, except that "prohibit" becomes "prohibited".
+        if route and route["type"] == reason.removesuffix("ed"):
+            return _useless_route(name, route)
         return None
 
-    def _of_reply(self, found: Finding | None) -> Finding | None:
-        if found is None or self._end["direction"] != "reply":
-            return found
-        cause = f"The request arrives, but its reply does not: {as_clause(found.cause)}"
-        return replace(found, cause=cause)
+    def _with_direction(self, finding: Finding | None) -> Finding | None:
+        """Make a finding state that it is about the reply, if the lost packet is one."""
+        if finding is None or self._end["direction"] != "reply":
+            return finding
+        cause = f"The request arrives, but its reply does not: {as_clause(finding.cause)}"
+        return replace(finding, cause=cause)
 
-    def _on_link(self) -> Finding | None:
-        end, fabric = self._end, self._fabric
-        name = end["node"]
-        own = [s for s in self._steps if s["node"] == name and s["netns"] == ROOT and s["route"]]
-        if end["netns"] != ROOT or not own or not (route := own[-1]["route"]):
+    # Links
+
+    def _lost_on_link(self) -> Finding | None:
+        """Explain a packet that a machine routed to a NIC, and that no other machine received."""
+        fabric, name = self._fabric, self._end["node"]
+        route = self._last_route()
+        if route is None:
             return None
-        if (nic := fabric.nic(name, route["device"])) is None:
+        nic = fabric.nic(name, route["device"])
+        if nic is None:
             return None
-        far = fabric.neighbour(nic, parse_address(route["via"]) if route["via"] else self._ip)
-        if far and (obstacle := fabric.blocking(Crossing(name, far, nic.segment))):
+        next_hop = parse_address(route["via"]) if route["via"] else self._ip
+        if far := fabric.neighbour(nic, next_hop):
+            return self._lost_on(Crossing(name, far, nic.segment))
+        if name not in fabric.routers:
+            return None
+        if route["protocol"] != "kernel":
+            return _useless_route(name, {**route})
+        # The address is in the subnet of the link, but no machine responds for it.
+        return self._unreachable_service(name) or self._unused_address(name)
+
+    def _last_route(self) -> ChosenRoute | None:
+        """Return the last route that the packet's last machine chose; None if it ended in a pod."""
+        if self._end["netns"] != ROOT:
+            return None
+        for step in reversed(self._steps):
+            if step["route"] and place_of(step) == place_of(self._end):
+                return step["route"]
+        return None
+
+    def _lost_on(self, crossing: Crossing) -> Finding | None:
+        """Return the fault of a link, or the loss that the cluster file gives it, or None."""
+        if obstacle := self._fabric.blocking(crossing):
             return obstacle.finding
-        if not far and name in fabric.routers:
-            if route["protocol"] != "kernel":
-                return _useless(name, {**route})
-            return self._of_service(name) or self._unowned(name)
-        segment = next(each for each in fabric.topology.segments if each.name == nic.segment)
+        end, attempt = self._end, self._attempt
+        losses = {segment.name: segment.loss for segment in self._fabric.topology.segments}
+        percent = losses[crossing.segment]
         # A lost ARP request or reply leaves no drop, but an injected fault would be named.
-        is_asking = end["event"] == "neigh" or end["reason"] == "neigh_failed"
-        is_own = end["origin"] == DropOrigin.CLUSTER_FILE or (is_asking and not end["origin"])
-        if not far or not segment.loss or not is_own:
+        is_resolving = end["event"] == "neigh" or end["reason"] == "neigh_failed"
+        is_lost_arp = is_resolving and not end["origin"]
+        if not percent or not (end["origin"] == DropOrigin.CLUSTER_FILE or is_lost_arp):
             return None
-        attempt, link = self._attempt, f"the link between {listed({name, far})}"
-        cause = f"The cluster file makes {link} lose {segment.loss:g} % of packets"
-        so = f"{attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""
+        near, far = crossing.near, crossing.far
+        link = f"the link between {listed({near, far})}"
+        cause = f"The cluster file makes {link} lose {percent:g} % of packets"
+        symptom = f"{attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""
         remedy = "Lower the link's 'loss' in the cluster file; 'podwire heal' does not change it"
-        return about_machine(FindingKind.LINK_LOSS, Depth.LINK, name, cause, remedy, far, so)
+        return about_machine(
+            FindingKind.LINK_LOSS, Depth.LINK, near, cause, remedy, peer=far, so=symptom
+        )
 
-    def _unowned(self, router: str) -> Finding | None:
+    def _unused_address(self, router: str) -> Finding | None:
+        """Explain that nothing has the packet's address, or return None if something has it."""
         if not addresses.is_unused(self._address, self._evidence):
             return None
         cause = f"No machine has the address {self._address}."
         remedy = f"Use the address or name of a machine: {suggest('status')}"
         subject = Subject("Address", self._address)
-        found = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
-        return causing(found, f"{router} cannot deliver to it")
+        finding = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
+        return causing(finding, f"{router} cannot deliver to it")
+
+    # Routing loops
 
     def _loop(self) -> Finding | None:
-        """Describe machines that pass the packet around, and the likely wrong route."""
-        fabric, target, ip = self._fabric, self._target, self._ip
-        passed = [s["node"] for s in self._steps if s["event"] == "receive" and s["netns"] == ROOT]
-        earlier = [at for at, name in enumerate(passed[:-1]) if name == passed[-1]]
-        after = dict(pairwise(passed[earlier[-1] :] if earlier else ()))
+        """Describe the machines that pass the packet around, and the likely wrong route."""
+        fabric = self._fabric
+        successors = self._last_lap()
+        if fabric.routers.isdisjoint(successors):
+            return None
         # A node that does not translate a Service's address sends the packet back to its router.
         is_service = addresses.services_at(self._address, self._evidence)
-        if fabric.routers.isdisjoint(after) or (
-            is_service and not fabric.routers.issuperset(after)
-        ):
+        if is_service and not fabric.routers.issuperset(successors):
             return None
-        paths = {name: fabric.path(name, target.name) if target else [] for name in after}
-        routes = {name: found for name in sorted(after) if (found := fabric.lookup(name, ip))}
-        # The routes of nodes and of BIRD are wanted; only a router's static route may be changed.
-        static = [x for x in routes if x in fabric.routers and routes[x]["protocol"] != "bird"]
-        # The wrong one leads away from the target.
-        name = max(static or sorted(after), key=lambda x: len(paths[after[x]]) - len(paths[x]))
-        whom, cycle = self._whom(target) if target else self._address, phrases.listed(sorted(after))
-        cause = f"Packets for {whom} circle between {cycle} until their TTL expires"
-        remedy = f"Compare their routes, as in: {on_node(name, ['ip route'])}"
-        if route := routes.get(name):
-            cause += f": {name} has the route '{route_text(route)}'"
-        if route and static:
-            line, path = f"ip route del {route_text(route)}", paths[name]
-            learns_routes = fabric.topology.by_name[name].speaks_bgp
-            if target and path[1:] and not learns_routes and fabric.via(path[0]) != route["via"]:
-                prefixes = self._prefix(target), Prefix.parse_any(route["dst"])
-                prefix = max(prefixes, key=lambda each: each.length)
-                line = f"ip route replace {prefix} via {fabric.via(path[0])}"
-            remedy = f"Correct the route: {on_node(name, [line])}"
-        return about_machine(FindingKind.ROUTING_LOOP, Depth.KERNEL, name, cause, remedy)
+        machines = sorted(successors)
 
-    def _of_service(self, router: str) -> Finding | None:
-        """Explain why a router cannot reach the external address of a Service."""
+        def detour(name: str) -> int:
+            """Return by how many links a machine's next hop is farther from the target."""
+            return len(self._path_from(successors[name])) - len(self._path_from(name))
+
+        # The routes of nodes and of BIRD are wanted; only a router's static route may be changed.
+        static_routers = list(filter(self._is_static_router, machines))
+        culprit = max(static_routers or machines, key=detour)
+        destination = self._destination_text(self._target) if self._target else self._address
+        cycle = phrases.listed(machines)
+        cause = f"Packets for {destination} circle between {cycle} until their TTL expires"
+        remedy = f"Compare their routes, as in: {on_node(culprit, ['ip route'])}"
+        if route := fabric.lookup(culprit, self._ip):
+            cause += f": {culprit} has the route '{route_text(route)}'"
+            if static_routers:
+                correction = self._correction(culprit, route)
+                remedy = f"Correct the route: {on_node(culprit, [correction])}"
+        return about_machine(FindingKind.ROUTING_LOOP, Depth.KERNEL, culprit, cause, remedy)
+
+    def _last_lap(self) -> dict[str, str]:
+        """Return the next machine for each one in the packet's last lap; empty without a loop."""
+        passed = []
+        for step in self._steps:
+            if step["event"] != "receive" or step["netns"] != ROOT:
+                continue
+            passed.append(step["node"])
+        # The lap begins with the previous visit to the last machine.
+        for start in reversed(range(len(passed) - 1)):
+            if passed[start] == passed[-1]:
+                return dict(pairwise(passed[start:]))
+        return {}
+
+    def _path_from(self, name: str) -> list[Crossing]:
+        """Return a shortest path from a machine to the target; empty if there is none."""
+        if self._target is None:
+            return []
+        return self._fabric.path(name, self._target.name)
+
+    def _is_static_router(self, name: str) -> bool:
+        """Return whether a machine is a router whose route for the packet is not from BGP."""
+        route = self._fabric.lookup(name, self._ip)
+        return name in self._fabric.routers and route is not None and route["protocol"] != "bird"
+
+    def _correction(self, router: str, route: Route) -> str:
+        """Return the command that replaces a router's wrong route, or deletes it."""
+        deletion = f"ip route del {route_text(route)}"
+        path = self._path_from(router)
+        # A router that is on the target's link, or that speaks BGP, has the right route anyway.
+        if self._target is None or len(path) <= 1:
+            return deletion
+        if self._fabric.topology.by_name[router].speaks_bgp:
+            return deletion
+        gateway = self._fabric.via(path[0])
+        if gateway == route["via"]:
+            return deletion
+        prefixes = self._prefix(self._target), Prefix.parse_any(route["dst"])
+        longer = max(prefixes, key=lambda prefix: prefix.length)
+        return f"ip route replace {longer} via {gateway}"
+
+    # Missing routes
+
+    def _no_route(self, router: str) -> Finding | None:
+        """Explain why a router has no route for the packet."""
+        evidence, target = self._evidence, self._target
+        if addresses.services_at(self._address, evidence):
+            return self._unreachable_service(router)
+        if target is None:
+            if finding := addresses.unused_address(self._address, evidence):
+                return punctuated(finding)
+            return self._unused_address(router)
+        is_for_pod = self._ip not in target.addresses
+        if is_for_pod and not self._routers_know_pods() and self._is_fault_of_sender():
+            return None
+        if root := _withdrawn_by(self._fabric, router, target, self._ip):
+            return root.finding
+        return self._missing_route(router, target)
+
+    def _routers_know_pods(self) -> bool:
+        """Return whether any router has a route into the range of the pods."""
+        for name in self._fabric.routers & self._evidence.nodes.keys():
+            for route in self._evidence.nodes[name]["namespaces"][0]["routes"]:
+                network = route["dst"].partition("/")[0]
+                if addresses.is_within(network, self._evidence.pod_cidr):
+                    return True
+        return False
+
+    def _is_fault_of_sender(self) -> bool:
+        """Return whether the sender should not have passed a packet for a pod to the routers."""
+        sender = self._steps[0]["node"]
+        if addresses.is_outside(self._attempt.client, self._evidence):
+            return True
+        if sender in self._fabric.routers:
+            return True
+        state = self._evidence.nodes.get(sender)
+        if state is None or state["misconfigurations"]:
+            return False
+        # A node that lacks a route of its pod network sends the packet to its gateway.
+        route = self._fabric.lookup(sender, self._ip)
+        return route is None or route["dst"].endswith("/0")
+
+    def _unreachable_service(self, router: str) -> Finding | None:
+        """Explain why a router cannot reach a Service's external address; None for any other."""
         evidence = self._evidence
         for service in addresses.services_at(self._address, evidence):
-            if self._address in external_addresses(service):
-                if found := why_no_endpoints(service, evidence):
-                    return punctuated(found)
-                if root := _silenced_by(self._fabric, router, service, self._ip):
-                    return root.finding
-                return traffic.unannounced(service, evidence) or self._not_learned(router, service)
+            if self._address not in external_addresses(service):
+                continue
+            if finding := why_no_endpoints(service, evidence):
+                return punctuated(finding)
+            if root := _silenced_by(self._fabric, router, service, self._ip):
+                return root.finding
+            return traffic.unannounced(service, evidence) or self._not_learned(router, service)
         return None
 
     def _not_learned(self, router: str, service: Object) -> Finding:
+        """Describe a router that lacks the route to a Service for no known reason."""
         fabric = self._fabric
         informed = [name for name in fabric.routers - {router} if fabric.lookup(name, self._ip)]
+        kind = FindingKind.NOT_ANNOUNCED
         cause = f"{router} has no route to Service {label(service)}'s address {self._address}"
-        cause += f", unlike {listed(informed, 'routers')}." if informed else "."
+        if informed:
+            kind = FindingKind.ROUTE_MISSING
+            cause += f", unlike {listed(informed, 'routers')}"
         remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
-        kind = FindingKind.ROUTE_MISSING if informed else FindingKind.NOT_ANNOUNCED
-        return about_service(kind, service, cause, remedy)
+        return about_service(kind, service, f"{cause}.", remedy)
 
-    def _no_route(self, router: str) -> Finding | None:
-        fabric, evidence, ip = self._fabric, self._evidence, self._ip
-        source = self._steps[0]["node"]
-        if addresses.services_at(self._address, evidence):
-            return self._of_service(router)
-        if self._target is None:
-            found = addresses.unused_address(self._address, evidence)
-            return punctuated(found) if found else self._unowned(router)
-        is_pod = ip not in self._target.addresses
-        state = evidence.nodes.get(source)
-        if is_pod and not self._routers_know_pods():
-            if addresses.is_outside(self._attempt.client, evidence) or source in fabric.routers:
-                return None
-            # A node that lacks a route of its pod network sends the packet to its gateway.
-            is_default = not (route := fabric.lookup(source, ip)) or route["dst"].endswith("/0")
-            if state and is_default and not state["misconfigurations"]:
-                return None
-        root = _withdrawn_by(fabric, router, self._target, ip)
-        return root.finding if root else self._missing(router, self._target)
-
-    def _missing(self, router: str, target: Machine) -> Finding:
+    def _missing_route(self, router: str, target: Machine) -> Finding:
         """Describe a route that a router lacks although its links and sessions work."""
-        fabric, prefix, known = self._fabric, self._prefix(target), self._fabric.topology.by_name
-        cause = f"{router} has no route to {self._whom(target)}"
-        if not (path := fabric.path(router, target.name)):
+        machines = self._fabric.topology.by_name
+        path = self._path_from(router)
+        without_bgp = [crossing.near for crossing in path if not machines[crossing.near].speaks_bgp]
+        cause = f"{router} has no route to {self._destination_text(target)}"
+        if not path:
             cause += ": no links through routers lead there"
             remedy = "Connect them in the cluster file's links, or use an address on a common link"
-        elif static := [each.near for each in path if not known[each.near].speaks_bgp]:
-            cause += f"; {static[0]} has 'bgp: false', and neither learns nor announces routes"
-            lacking = [each for each in path if not fabric.lookup(each.near, self._ip)] or path[:1]
-            lines = (
-                on_node(e.near, [f"ip route add {prefix} via {fabric.via(e)}"]) for e in lacking
-            )
-            remedy = f"Add the route: {' && '.join(lines)}"
+        elif without_bgp:
+            cause += f"; {without_bgp[0]} has 'bgp: false', and neither learns nor announces routes"
+            remedy = f"Add the route: {self._static_routes(path, target)}"
         elif self._ip not in target.addresses:
             cause += ": nodes send pods' packets without a tunnel, and none announces them by BGP"
             remedy = "Use a tunnel between subnets, or let the nodes peer with their routers"
         else:
             remedy = f"See what its neighbors announce: {on_node(router, ['birdc show route all'])}"
         kind = FindingKind.ROUTE_MISSING
-        return about_machine(kind, Depth.KERNEL, router, cause, remedy, target.name)
+        return about_machine(kind, Depth.KERNEL, router, cause, remedy, peer=target.name)
+
+    def _static_routes(self, path: Sequence[Crossing], target: Machine) -> str:
+        """Return the commands that add the route on each router of a path that lacks it."""
+        fabric = self._fabric
+        lacking = [crossing for crossing in path if not fabric.lookup(crossing.near, self._ip)]
+        commands = []
+        for crossing in lacking or path[:1]:
+            line = f"ip route add {self._prefix(target)} via {fabric.via(crossing)}"
+            commands.append(on_node(crossing.near, [line]))
+        return " && ".join(commands)
 
     def _prefix(self, target: Machine) -> Prefix:
-        """Return the subnet of a machine or of its pods that has the address."""
-        state = self._evidence.nodes.get(target.name)
-        subnets = [nic.addresses[0].subnet for nic in self._fabric.nics(target.name)]
-        # A range such as "a-b" has no route.
-        subnets += (Prefix.parse_any(e) for e in state["subnets"] if "-" not in e) if state else ()
-        return next((each for each in subnets if self._ip in each), Prefix.single(self._ip))
+        """Return the subnet of a machine or of its pods that has the packet's address."""
+        if nic := _nic_with(self._fabric, target.name, self._ip):
+            return nic.addresses[0].subnet
+        if state := self._evidence.nodes.get(target.name):
+            for subnet in state["subnets"]:
+                is_range = "-" in subnet  # "first-last" has no route
+                if not is_range and self._ip in Prefix.parse_any(subnet):
+                    return Prefix.parse_any(subnet)
+        return Prefix.single(self._ip)
 
-    def _whom(self, target: Machine) -> str:
-        owner = target.name if self._ip in target.addresses else f"the pods of {target.name}"
-        return f"{self._prefix(target)} ({owner})"
+    def _destination_text(self, target: Machine) -> str:
+        """Return the subnet that has the packet's address, and whose it is."""
+        if self._ip in target.addresses:
+            return f"{self._prefix(target)} ({target.name})"
+        return f"{self._prefix(target)} (the pods of {target.name})"
 
-    def _routers_know_pods(self) -> bool:
-        cidr, states = self._evidence.pod_cidr, self._evidence.nodes
-        return any(
-            addresses.is_within(route["dst"].partition("/")[0], cidr)
-            for name in self._fabric.routers & states.keys()
-            for route in states[name]["namespaces"][0]["routes"]
-        )
+
+def _nic_with(fabric: Fabric, name: str, ip: int) -> Interface | None:
+    """Return the NIC of a machine whose subnet contains an address, or None."""
+    for nic in fabric.nics(name):
+        if ip in nic.addresses[0].subnet:
+            return nic
+    return None
 
 
 def _silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstacle | None:
     """Return the obstacle that keeps all announcements of an address from a router, or None."""
     if owner := dict(fabric.topology.floating).get(ip):
-        # The router has no route to the owner's own link, if the address is on that.
-        is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
-        return next(iter(fabric.cut_set(router, owner)), None) if is_on_link else None
-    condition = announced_condition(service)
-    if condition.get("status") == "False" and condition.get("reason") != "NoSession":
+        # A node announces the address by ARP.  If it is on that node's own link, the router has
+        # no route to the link.
+        if _nic_with(fabric, owner, ip) and (cut := fabric.cut_set(router, owner)):
+            return cut[0]
         return None
-    names = [each.name for each in fabric.topology.of_kind("node")]
-    if service["spec"].get("externalTrafficPolicy") == "Local":
-        endpoints = endpoints_of(service, None, fabric.evidence)
-        names = [machine_of(each.node, fabric.evidence) for each in endpoints if each.node]
-    cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
+    condition = announced_condition(service)
+    is_without_session = condition.get("reason") == "NoSession"
+    if condition.get("status") == "False" and not is_without_session:
+        return None  # the speakers have another reason
+    speakers = _announcing_nodes(service, fabric)
+    cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in speakers]
     if cuts and all(cuts):
         return cuts[0][0]
-    # Perhaps only some nodes have a BGPPeer.
+    # Perhaps only some nodes have a BGPPeer, so a fault of any speaker can be the cause.
     lacks_pool = bool(announcement_of(service).pool_setting)
-    lacks_session = condition.get("reason") == "NoSession" and not lacks_pool
-    for each in (each for each in fabric.obstacles if each.nodes.intersection(names)):
-        is_down = each.finding.kind == FindingKind.SESSION_DOWN or each.is_physical
-        if (lacks_session and is_down) or (each.daemon == SPEAKER and uses_bgp(service)):
-            return each
+    lacks_session = is_without_session and not lacks_pool
+    for obstacle in fabric.obstacles:
+        if obstacle.nodes.isdisjoint(speakers):
+            continue
+        ends_session = obstacle.finding.kind == FindingKind.SESSION_DOWN or obstacle.is_physical
+        if (lacks_session and ends_session) or (obstacle.daemon == SPEAKER and uses_bgp(service)):
+            return obstacle
     return None
+
+
+def _announcing_nodes(service: Object, fabric: Fabric) -> list[str]:
+    """Return the nodes that may announce the address of a Service by BGP."""
+    if service["spec"].get("externalTrafficPolicy") != "Local":
+        return [node.name for node in fabric.topology.of_kind("node")]
+    endpoints = endpoints_of(service, None, fabric.evidence)
+    return [machine_of(endpoint.node, fabric.evidence) for endpoint in endpoints if endpoint.node]
 
 
 def _withdrawn_by(fabric: Fabric, router: str, target: Machine, ip: int) -> Obstacle | None:
     """Return the obstacle because of which a router has not learned a route, or None."""
     origins = [target.name]
     # A router announces a link's subnet, whatever happens to the hosts on it.
-    if nic := next((e for e in fabric.nics(target.name) if ip in e.addresses[0].subnet), None):
-        origins = [each.machine.name for each in fabric.routers_on[nic.segment]]
-        for each in fabric.obstacles:
-            if each.segment == nic.segment and each.nodes.intersection(origins):
-                return each
-    cuts = (fabric.cut_set(router, e, needs_sessions=True) for e in origins if e != router)
-    return next((each[0] for each in cuts if each), None)
+    if nic := _nic_with(fabric, target.name, ip):
+        origins = [port.machine.name for port in fabric.routers_on[nic.segment]]
+        for obstacle in fabric.obstacles:
+            if obstacle.segment == nic.segment and obstacle.nodes.intersection(origins):
+                return obstacle
+    for origin in origins:
+        if origin != router and (cut := fabric.cut_set(router, origin, needs_sessions=True)):
+            return cut[0]
+    return None
 
 
-def _useless(router: str, route: Route) -> Finding:
+def _useless_route(router: str, route: Route) -> Finding:
     """Describe a router's route that discards packets, or whose gateway does not exist."""
     text = route_text(route)
-    effect = "leads to no machine on that link"
-    if route["type"] != "unicast":
-        effect = "discards the packets for these addresses"
-    remedy = f"Correct or remove it: {on_node(router, [f'ip route del {text}'])}"
+    if route["type"] == "unicast":
+        cause = f"{router}'s route '{text}' leads to no machine on that link"
+    else:
+        cause = f"{router}'s route '{text}' discards the packets for these addresses"
     if route["protocol"] == "bird":
-        line = f"{'birdc6' if ':' in route['dst'] else 'birdc'} show route {route['dst']} all"
-        remedy = f"See where BIRD has learned it: {on_node(router, [line])}"
-    cause = f"{router}'s route '{text}' {effect}"
+        client = "birdc6" if ":" in route["dst"] else "birdc"
+        command = on_node(router, [f"{client} show route {route['dst']} all"])
+        remedy = f"See where BIRD has learned it: {command}"
+    else:
+        command = on_node(router, [f"ip route del {text}"])
+        remedy = f"Correct or remove it: {command}"
     return about_machine(FindingKind.STRAY_ROUTE, Depth.KERNEL, router, cause, remedy)

@@ -1,10 +1,23 @@
-"""Finds the foreign kernel state on a lost packet's way, or the wanted state that it missed."""
+"""Finds the change of a kernel that lost a packet.
+
+Each node reports its *deviations*: state that nothing in the cluster wants, such as a stray route,
+and wanted state that is missing.  Most of them have nothing to do with a given loss.  So every
+deviation in a namespace on the packet's path gets a ``_Guilt`` from the rule for its kind, and the
+highest one is the cause.  For a packet that node-0 drops with the reason "not_forwarding"::
+
+    node-0: net.ipv4.ip_forward is 0           CERTAIN: the kernel consults it for this drop
+    node-0: a device of another pod is down    POSSIBLE: routes may have gone with it
+    node-1: net.ipv4.ip_default_ttl is 5       NONE
+
+A deviation that is only POSSIBLE yields to a fault that the daemons report, and to a user's
+iptables rule.  Of equal ones, the one nearest to the loss wins.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.datapath import foreign_rules
 from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
@@ -20,12 +33,13 @@ from podwire.emulator.diagnosis.core.services.addresses import is_within
 from podwire.emulator.diagnosis.core.survey import obstacles
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.places import NetworkNamespace
+    from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.host.control.node_state import Mismatch
 
 
@@ -35,10 +49,18 @@ class _Guilt(IntEnum):
     NONE = 0
     # It concerns an address or a device of the packet.
     POSSIBLE = 1
-    # The packet took another way because of it.
+    # The packet took another path because of it.
     LIKELY = 2
     # The kernel's reason for the drop depends on it.
     CERTAIN = 3
+
+
+class _Suspect(NamedTuple):
+    """A deviation that may have caused a loss, and the namespace that has it."""
+
+    guilt: _Guilt
+    place: NetworkNamespace
+    deviation: Mismatch
 
 
 _SOURCE_CHECKS: Final = ("rp_filter", "accept_local", "route_localnet", "src_valid_mark")
@@ -60,129 +82,192 @@ _TRACKING: Final = ("nf_conntrack_tcp_", "nf_conntrack_udp_", "nf_conntrack_icmp
 
 def explain_deviation(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the change of a kernel that made an attempt fail; None if there is none."""
-    found = (_cause(loss, evidence) for loss in losses_of(attempt, evidence))
-    return next(filter(None, found), None)
+    for loss in losses_of(attempt, evidence):
+        if finding := _cause(loss, evidence):
+            return finding
+    return None
 
 
 def _cause(loss: Loss, evidence: Evidence) -> Finding | None:
+    """Return the user's rule or the deviation that lost a packet, or None."""
     if dropped := foreign_rules.dropping(loss, evidence):
         return dropped
     if loss.is_intended and not foreign_rules.is_redirected(loss):
         return None
-    suspects = [
-        (_JUDGES[key_of(each)](loss, place, each), place, each)
-        for place in loss.places
-        for each in deviations_at(place, evidence)
-        if key_of(each) in _JUDGES
-    ]
-    guilt, place, deviation = max(suspects, key=lambda each: each[0], default=(0, None, None))
-    if guilt < _Guilt.LIKELY:
+    suspect = max(_suspects(loss, evidence), key=lambda suspect: suspect.guilt, default=None)
+    if suspect is None or suspect.guilt < _Guilt.LIKELY:
         if loss.has_obstacle:
             return None
         if diverted := foreign_rules.diverting(loss, evidence):
             return diverted
-    if not guilt or place is None or deviation is None:
+    if suspect is None:
         return None
-    root = obstacle_for(place, deviation, obstacles(evidence))
-    found = describe(place, deviation, evidence, loss.fate)
-    if root is not None:
-        found = replace(root.finding, is_note=False)
-    if loss.is_reply and deviation["kind"] == "route" and not deviation["found"]:
-        cause = f"The request arrives, but {place} has no route back: {as_clause(found.cause)}"
-        return replace(found, cause=cause)
-    return found
+    return _finding(loss, suspect.place, suspect.deviation, evidence)
 
 
-def _sysctl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+def _suspects(loss: Loss, evidence: Evidence) -> Iterator[_Suspect]:
+    """Yield the deviations that may have caused a loss, those nearest to it first."""
+    for place in loss.places:
+        for deviation in deviations_at(place, evidence):
+            rate = _RATINGS.get(key_of(deviation))
+            if rate is None:
+                continue
+            guilt = rate(loss, place, deviation)
+            if guilt is not _Guilt.NONE:
+                yield _Suspect(guilt, place, deviation)
+
+
+def _finding(
+    loss: Loss, place: NetworkNamespace, deviation: Mismatch, evidence: Evidence
+) -> Finding:
+    """Describe the deviation that lost a packet, or the obstacle that has caused the deviation."""
+    if root := obstacle_for(place, deviation, obstacles(evidence)):
+        finding = replace(root.finding, is_note=False)
+    else:
+        finding = describe(place, deviation, evidence, loss.fate)
+    is_missing_route = deviation["kind"] == "route" and not deviation["found"]
+    if loss.is_reply and is_missing_route:
+        cause = f"The request arrives, but {place} has no route back: {as_clause(finding.cause)}"
+        return replace(finding, cause=cause)
+    return finding
+
+
+def _possible_if(condition: bool) -> _Guilt:
+    return _Guilt.POSSIBLE if condition else _Guilt.NONE
+
+
+def _likely_if(condition: bool) -> _Guilt:
+    return _Guilt.LIKELY if condition else _Guilt.NONE
+
+
+def _contains_any(name: str, parts: Iterable[str]) -> bool:
+    return any(part in name for part in parts)
+
+
+def _rate_sysctl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a changed sysctl by whether the kernel consults it for this kind of loss."""
     name, device = deviation["subject"], deviation.get("device", "")
     if name.endswith("disable_ipv6"):
-        return _without_ipv6(loss, place, deviation)
+        return _rate_disabled_ipv6(loss, place, deviation)
     if device and device not in loss.devices_at(place):
         return _Guilt.NONE
-    if place == loss.place and any(part in name for part in _SYSCTLS.get(loss.reason, ())):
+    is_consulted = _contains_any(name, _SYSCTLS.get(loss.reason, ()))
+    if place == loss.place and is_consulted:
+        # The next hop may also have stayed silent for a reason of its own.
         return _Guilt.LIKELY if loss.reason == "neigh_failed" else _Guilt.CERTAIN
     if loss.reason == "neigh_failed" and place != loss.place:
-        is_asked = (
-            place == place_with(loss.evidence, loss.next_hop) or place.node == loss.place.node
-        )
-        return _Guilt.LIKELY if is_asked and any(e in name for e in _REPLYING) else _Guilt.NONE
-    if loss.reason == "ttl_expired":  # the sender sets it
-        return _Guilt(any(part in name for part in _SYSCTLS[loss.reason]))
-    is_later = loss.is_reply or loss.exchange.purpose != "connect"
-    return _Guilt(is_later and any(part in name for part in _TRACKING))
+        # A pod's node responds for the pod's gateway.
+        is_next_hop = place == place_with(loss.evidence, loss.next_hop)
+        should_reply = is_next_hop or place.node == loss.place.node
+        return _likely_if(should_reply and _contains_any(name, _REPLYING))
+    if loss.reason == "ttl_expired":
+        return _possible_if(is_consulted)  # the sender sets the TTL
+    is_later_packet = loss.is_reply or loss.exchange.purpose != "connect"
+    return _possible_if(is_later_packet and _contains_any(name, _TRACKING))
 
 
-def _device(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    """Judge a device that cannot carry packets, or has lost its address."""
+def _rate_device(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a device that cannot carry packets, or has lost its address."""
     is_used = deviation.get("device") in loss.devices_at(place)
-    if deviation["pod"]:
-        return _Guilt.LIKELY if is_used and loss.is_in_transit else _Guilt.NONE
+    is_veth_of_pod = bool(deviation["pod"])
+    if is_veth_of_pod:
+        return _likely_if(is_used and loss.is_in_transit)
     if loss.is_in_transit and (is_used or not place.is_machine):
         return _Guilt.LIKELY
-    # The device's routes have gone with it; a router has other ways.
-    return _Guilt(not is_router(loss.evidence, place.node))
+    # The device's routes have gone with it, but a router has other paths.
+    return _possible_if(not is_router(loss.evidence, place.node))
 
 
-def _link_layer(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    """Judge a setting that affects only the frames that a device receives."""
-    is_hairpin = deviation["aspect"] == "hairpin"
-    reasons = ("fdb_miss",) if is_hairpin else ("not_for_us", "neigh_failed", "")
-    return _Guilt(loss.reason in reasons and deviation.get("device") in loss.devices_at(place))
+def _rate_link_layer(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a MAC address or hairpin mode, which affect only the frames that a device receives."""
+    if deviation["aspect"] == "hairpin":
+        has_symptom = loss.reason == "fdb_miss"
+    else:
+        has_symptom = loss.reason in ("not_for_us", "neigh_failed", "")
+    return _possible_if(has_symptom and deviation.get("device") in loss.devices_at(place))
 
 
-def _without_ipv6(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    """Judge a sysctl or an MTU, which has a ``reason`` if it has disabled IPv6 on a device."""
+def _rate_disabled_ipv6(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a sysctl or an MTU, which has a ``reason`` if it has disabled IPv6 on a device."""
     is_disabled = place.version == 6 and deviation["reason"]
-    return _Guilt.CERTAIN if is_disabled and _device(loss, place, deviation) else _Guilt.NONE
+    if is_disabled and _rate_device(loss, place, deviation) is not _Guilt.NONE:
+        return _Guilt.CERTAIN
+    return _Guilt.NONE
 
 
-def _tunnel_entry(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    keys = {key for step in loss.steps_at(place) for key in (step["next_hop"], step["mac"])}
-    keys |= {step["route"]["via"] for step in loss.steps_at(place) if step["route"]}
-    return _Guilt.LIKELY if deviation["subject"] in keys else _Guilt.NONE
+def _rate_tunnel_entry(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a neighbor or forwarding entry by whether the packet needed its IP or MAC address."""
+    needed: set[str] = set()
+    for step in loss.steps_at(place):
+        needed.update((step["next_hop"], step["mac"]))
+        if step["route"]:
+            needed.add(step["route"]["via"])
+    return _likely_if(deviation["subject"] in needed)
 
 
-def _routing(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    """Judge a route, routing rule or address, whose ``subject`` is the prefix that it covers."""
+def _rate_routing(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate a route, routing rule or address, whose ``subject`` is the prefix that it covers."""
     prefix, kind = deviation["subject"], deviation["kind"]
-    machine = loss.evidence.topology.by_name.get(place.node)
-    is_static = machine and machine.kind == "router" and not machine.speaks_bgp
-    if kind == "foreign-route" and (is_static or deviation.get("table") not in ("main", "local")):
-        return _Guilt.NONE  # the router's configuration, or the matter of an ip rule
+    if kind == "foreign-route" and not _is_stray(deviation, place, loss.evidence):
+        return _Guilt.NONE
     if loss.reason == "martian" and place == loss.place and is_within(loss.source, prefix):
-        return _Guilt.CERTAIN if kind != "foreign-rule" else _Guilt.LIKELY
+        return _Guilt.LIKELY if kind == "foreign-rule" else _Guilt.CERTAIN
     for step, address in loss.lookups_at(place):
-        route = step["route"]
-        if kind == "foreign-rule":
-            is_taken = step["event"] == "ip-rule" and step["note"] == deviation["found"]
-        elif route is None:
-            is_taken = step["event"] == "drop"
-        elif kind == "route":
-            is_taken = int(route["dst"].partition("/")[2]) <= int(prefix.partition("/")[2])
-        else:
-            is_local = kind == "foreign-address" and route["type"] == "local"
-            is_taken = is_local or route["dst"] == prefix
-        if is_taken and is_within(address, prefix):
+        if _has_decided(deviation, step) and is_within(address, prefix):
+            # A packet that got to the right place all the same was probably lost otherwise.
             return _Guilt.POSSIBLE if loss.has_reached(address, step) else _Guilt.LIKELY
-    if kind in ("foreign-route", "foreign-address") and prefix in loss.learned:
+    if kind in ("foreign-route", "foreign-address") and prefix in loss.bgp_prefixes:
         return _Guilt.POSSIBLE
     # Kernels also look up a packet's source and next hop, and sockets their destination.
     is_checked = loss.reason in ("neigh_failed", "not-sent") or loss.depends_on_rules
-    return _Guilt(is_checked and any(is_within(each, prefix) for each in loss.addresses))
+    return _possible_if(is_checked and any(is_within(ip, prefix) for ip in loss.addresses))
 
 
-def _rules(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
-    is_consulted = deviation["kind"] == "rules" or (place == loss.place and loss.rule is not None)
-    return _Guilt(loss.depends_on_rules and is_consulted and bool(loss.steps_at(place)))
+def _is_stray(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> bool:
+    """Return whether a route that no daemon wants can be a fault by itself."""
+    machine = evidence.topology.by_name.get(place.node)
+    if machine and machine.kind == "router" and not machine.speaks_bgp:
+        return False  # such a router is configured with static routes
+    # Another table has an effect only through an ip rule, which is then the fault.
+    return route.get("table") in ("main", "local")
 
 
-_JUDGES: Final[Mapping[str, Callable[[Loss, NetworkNamespace, Mismatch], _Guilt]]] = {
-    "sysctl": _sysctl,
-    "mtu": _without_ipv6,
-    **dict.fromkeys(("missing", "down", "master", "address", "tunnel"), _device),
-    **dict.fromkeys(("mac", "hairpin"), _link_layer),
-    **dict.fromkeys(("neighbour", "fdb"), _tunnel_entry),
-    **dict.fromkeys(("route", "ip-rule"), _routing),
-    **dict.fromkeys(("foreign-route", "foreign-rule", "foreign-address"), _routing),
-    **dict.fromkeys(("rules", "set"), _rules),
+def _has_decided(deviation: Mismatch, lookup: Step) -> bool:
+    """Return whether a deviation explains the result of a lookup for an address in its prefix."""
+    prefix, kind, route = deviation["subject"], deviation["kind"], lookup["route"]
+    if kind == "foreign-rule":
+        return lookup["event"] == "ip-rule" and lookup["note"] == deviation["found"]
+    if route is None:
+        return lookup["event"] == "drop"
+    if kind == "route":
+        # A more specific route would have won against the wanted one anyway.
+        return _prefix_length(route["dst"]) <= _prefix_length(prefix)
+    if kind == "foreign-address" and route["type"] == "local":
+        return True
+    return route["dst"] == prefix
+
+
+def _prefix_length(prefix: str) -> int:
+    return int(prefix.partition("/")[2])
+
+
+def _rate_rules(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _Guilt:
+    """Rate the missing rules of a daemon, or an ipset with wrong members."""
+    if not loss.depends_on_rules or not loss.steps_at(place):
+        return _Guilt.NONE
+    # An ipset matters only where a rule has dropped the packet.
+    is_dropped_here = place == loss.place and loss.rule is not None
+    return _possible_if(deviation["kind"] == "rules" or is_dropped_here)
+
+
+# By ``key_of``: the function that rates a deviation.
+_RATINGS: Final[Mapping[str, Callable[[Loss, NetworkNamespace, Mismatch], _Guilt]]] = {
+    "sysctl": _rate_sysctl,
+    "mtu": _rate_disabled_ipv6,
+    **dict.fromkeys(("missing", "down", "master", "address", "tunnel"), _rate_device),
+    **dict.fromkeys(("mac", "hairpin"), _rate_link_layer),
+    **dict.fromkeys(("neighbour", "fdb"), _rate_tunnel_entry),
+    **dict.fromkeys(("route", "ip-rule"), _rate_routing),
+    **dict.fromkeys(("foreign-route", "foreign-rule", "foreign-address"), _rate_routing),
+    **dict.fromkeys(("rules", "set"), _rate_rules),
 }

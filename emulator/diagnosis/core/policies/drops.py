@@ -21,7 +21,6 @@ from podwire.agents.networkpolicy.core.rulings import DNS_PORT
 from podwire.agents.networkpolicy.core.verdicts import decision, shortfall
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import endpoints_of, label, patch
-from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.policies.evaluation import (
     end_at,
     first_match,
@@ -32,6 +31,7 @@ from podwire.emulator.diagnosis.core.policies.needs import is_dns_closed_to_all,
 from podwire.emulator.diagnosis.core.policies.remedies import admit
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.proxy_pods import backends
+from podwire.emulator.diagnosis.core.step_texts import rule_text
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:

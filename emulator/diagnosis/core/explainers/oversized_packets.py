@@ -1,0 +1,129 @@
+"""Explains a packet that was dropped because it exceeds an MTU.
+
+Such a drop alone is harmless: an ICMP error makes TCP send smaller segments.  So the explanation
+has two parts: where the MTU is too small, and why the error did not help.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from podwire.emulator.diagnosis.core.datapath.foreign_rules import unblocking
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.journey import outermost_header, place_of
+from podwire.emulator.diagnosis.core.obstacle import reported
+from podwire.emulator.diagnosis.core.places import place_at
+from podwire.emulator.diagnosis.core.routing.deviations import (
+    deviations_at,
+    is_larger_mtu,
+    key_of,
+    sentence,
+)
+from podwire.emulator.diagnosis.core.step_texts import rule_text
+from podwire.emulator.net.steps import RuleOwner
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.diagnosis.core.datapath.loss import Loss
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import NetworkNamespace
+    from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.host.control.node_state import Device, Mismatch
+    from podwire.emulator.net.steps import MatchedRule
+
+
+class _ChangedMtu(NamedTuple):
+    """A device whose MTU differs from the wanted one, and its namespace."""
+
+    place: NetworkNamespace
+    deviation: Mismatch
+
+
+class _BlockedError(NamedTuple):
+    """The ``drop`` of an ICMP error by a user's ``rule``, and the namespace that has the rule."""
+
+    place: NetworkNamespace
+    drop: Step
+    rule: MatchedRule
+
+
+def explain_too_big(loss: Loss, drop: Step) -> Finding:
+    """Describe the MTU that a packet exceeded in the step ``drop``, and what hides it from TCP."""
+    place = loss.place
+    device = _narrow_device(loss, drop)
+    if device is None:
+        limit, where = drop["mtu"] or drop["link_mtu"], f"a link or route of {place}"
+    else:
+        limit, where = drop["mtu"] or device["mtu"], f"{place}'s {device['name']}"
+    cause = f"Packets over {limit} bytes are dropped at {where}"
+    kind, depth = FindingKind.MTU, Depth.KERNEL
+    # The commands of the remedy, by what they do.
+    repairs = {}
+
+    if changed := _changed_mtu(loss):
+        is_that_device = device is not None and changed.deviation["subject"] == device["name"]
+        if changed.place != place or not is_that_device:
+            cause += f" ({sentence(changed.place, changed.deviation)})"
+        repair = changed.place.command(reported(changed.deviation["repair"]))
+        repairs["restore the MTU"] = str(repair)
+
+    icmp = "ICMP" if place.version == 4 else "ICMPv6"
+    if blocked := _blocked_error(loss):
+        cause += f", and {blocked.place}'s firewall drops the {icmp} error that reports it"
+        cause += f" by {rule_text(blocked.rule)}"
+        kind, depth = FindingKind.MTU_BLACK_HOLE, Depth.FIREWALL
+        repairs[f"let {icmp} pass"] = unblocking(
+            blocked.place, blocked.drop, loss.evidence
+        ).commands
+    elif not loss.journey.errors:
+        cause += f" without an {icmp} error"
+    return place.finding(kind, depth, cause, _remedy(repairs, limit), so="large transfers hang")
+
+
+def _narrow_device(loss: Loss, drop: Step) -> Device | None:
+    """Return the device that the packet did not fit; None if the limit is a link's or a route's."""
+    length = outermost_header(drop)["length"]
+    # The step before the drop has the outgoing device, and the drop itself the incoming one.
+    for step in loss.steps_at(loss.place)[-2:]:
+        device = loss.place.device(step["device"])
+        if device and device["mtu"] < length:
+            return device
+    return None
+
+
+def _changed_mtu(loss: Loss) -> _ChangedMtu | None:
+    """Return the changed MTU on the packet's path that is most likely the cause, or None."""
+    changes = []
+    for place in loss.places:
+        for deviation in deviations_at(place, loss.evidence):
+            is_repairable_mtu = key_of(deviation) == "mtu" and deviation["repair"]
+            if is_repairable_mtu and deviation["subject"] in loss.devices_at(place):
+                changes.append(_ChangedMtu(place, deviation))
+
+    def rank(change: _ChangedMtu) -> tuple[bool, bool]:
+        # A lowered MTU comes first, and then that of a pod's veth, which its bridge only follows.
+        is_veth_of_pod = bool(change.deviation["pod"])
+        return is_larger_mtu(change.deviation), not is_veth_of_pod
+
+    return min(changes, key=rank, default=None)
+
+
+def _blocked_error(loss: Loss) -> _BlockedError | None:
+    """Return the first drop of the packet's ICMP error if a user's rule caused it, else None."""
+    drops = [step for step in loss.journey.errors if step["event"] == "drop"]
+    if not drops:
+        return None
+    drop = drops[0]
+    place, rule = place_at(loss.evidence, *place_of(drop)), drop["rule"]
+    if place is None or rule is None or rule["owner"] != RuleOwner.USER:
+        return None
+    return _BlockedError(place, drop, rule)
+
+
+def _remedy(repairs: Mapping[str, str], limit: int) -> str:
+    if not repairs:
+        return f"Raise the link's MTU, or lower the pods' to fit {limit}"
+    actions = " and ".join(repairs)
+    commands = " && ".join(repairs.values())
+    return f"{actions[0].upper()}{actions[1:]}: {commands}"
