@@ -179,6 +179,11 @@ def test_the_kubelets_choice_of_a_server_blames_the_service_if_none_has_the_addr
     assert kind([DNS_IP], {}) == "dns-service-missing"
     assert kind([CLUSTER_IP], installed_dns()) is None
     assert kind([], installed_dns()) is None
+    without_resolver = dns_cluster()
+    assert (
+        kind_of(clients.wrong_server(client_pod(), [OTHER_SERVER], without_resolver))
+        == "dns-server"
+    )
     moved = dns_cluster(dns=installed_dns("10.96.0.99"), resolvers=[resolver()])
     result = clients.wrong_server(client_pod(), [DNS_IP, OTHER_SERVER], moved)
     assert result is not None
@@ -332,6 +337,13 @@ def test_diagnose_reports_hidden_services_even_without_cluster_dns() -> None:
     assert report(client_pod(), resolver(resolv_conf(search=""), hosts=hosts), WEB, dns={}) == [
         "hosts-shadow"
     ]
+
+
+def test_diagnose_checks_each_distinct_resolver() -> None:
+    hiding = resolver(hosts=[(7, "192.0.2.1", "web")])
+    resolvers = [resolver(pods=["web-1"]), hiding]
+    evidence = dns_cluster(client_pod(), web_pod(), WEB, resolvers=resolvers, dns={})
+    assert [result.kind for result in clients.check_clients(evidence)] == ["hosts-shadow"]
 
 
 def test_asking_the_node_is_a_note_except_for_the_pods_that_usually_do() -> None:

@@ -16,6 +16,7 @@ from tests.support.diagnosis.policies import WEAVE, dropped, policy
 from tests.support.diagnosis.services import (
     CLUSTER_IP,
     OUTSIDE_CLIENT,
+    POD_CLIENT,
     attempt,
     client_pod,
     cluster_with,
@@ -116,6 +117,11 @@ def test_a_lost_reply_of_a_current_endpoint_is_blamed_on_missing_rules_of_kube_p
     )
     assert result("flannel") is None
     assert result("kube-proxy", direction="request") is None
+
+
+def test_nothing_is_known_about_the_rules_of_a_node_that_has_not_responded() -> None:
+    exchange = probe(CLUSTER_IP, 80, "timeout", step(direction="reply"), to=(WEB_IP, 80))
+    assert symptom(exchange, client=POD_CLIENT._replace(node="node-7")) is None
 
 
 def policy_cause(

@@ -495,6 +495,18 @@ def test_an_egress_rule_for_the_services_address_misses_its_pods() -> None:
     )
 
 
+def test_only_an_egress_rule_can_mean_the_services_address() -> None:
+    guard = policy(ingress=[{"from": [block("10.96.0.0/16")]}])
+    assert why(dropped(sent_to=(CLUSTER_IP, 80)), cluster(guard)).kind == "policy-mismatch"
+
+
+def test_a_namespace_that_denies_all_egress_does_not_open_dns_for_all_destinations() -> None:
+    evidence = cluster(
+        policy(app="", egress=[]), policy(app="", namespace="kube-system", egress=[])
+    )
+    assert created(why(dropped("egress", **QUERY), evidence))["spec"]["egress"] == [TO_DNS]
+
+
 def masqueraded(
     *steps: Fields,
     client: Client = POD_CLIENT,

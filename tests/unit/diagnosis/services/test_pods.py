@@ -172,6 +172,10 @@ def test_the_restart_policy_decides_between_an_end_and_a_crash_loop(
     assert problem(overriding)[0] == kind
 
 
+def test_a_container_that_is_never_restarted_may_still_be_running() -> None:
+    assert problem(with_container(RUNNING, pod_spec={"restartPolicy": "Never"})) == STARTING
+
+
 def test_an_exited_container_is_described_with_its_exit_code() -> None:
     assert problem(with_container(exited(3), restartPolicy="Never")) == (
         "pod-finished",
