@@ -39,6 +39,10 @@ def test_operators_give_the_results_of_sets(one: frozenset[int], other: frozense
     assert ranges(one) - ranges(other) == ranges(one - other)
 
 
+def test_a_union_keeps_a_range_that_contains_a_later_one() -> None:
+    assert union([Ranges.span(1, 9), Ranges.span(2, 3)]) == Ranges.span(1, 9)
+
+
 @given(SETS, st.lists(SETS, max_size=4))
 def test_a_partition_groups_the_numbers_that_are_in_the_same_sets(
     whole: frozenset[int], sets: list[frozenset[int]]

@@ -133,6 +133,15 @@ def test_comments_and_names_of_sets_keep_to_the_kernels_limits() -> None:
     assert max(map(len, compiled(policy, layout=layout).sets)) == 31
 
 
+def test_the_order_of_a_selectors_fields_does_not_change_the_rules() -> None:
+    term = {"key": "app", "operator": "Exists"}
+    one, other = (
+        compiled(network_policy(podSelector={"matchExpressions": [fields]}, ingress=[{}]))
+        for fields in (term, dict(reversed(term.items())))
+    )
+    assert one == other
+
+
 def test_the_rules_stay_the_same_while_pods_come_and_go() -> None:
     policy = network_policy(podSelector=WEB, ingress=[{"from": [{"podSelector": {}}]}])
     many, few = compiled(policy), compiled(policy, pods=PODS[:1])

@@ -120,9 +120,9 @@ def test_a_block_of_all_addresses_is_read_from_the_policy() -> None:
     everywhere = {"ipBlock": {"cidr": "0.0.0.0/0"}}
     named = [{"port": 80}, {"port": 90, "endPort": 99}, {"port": "dns", "protocol": "UDP"}]
     rules = [
+        {"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]},
         {"to": [{"podSelector": {}}, everywhere]},
         {"to": [everywhere], "ports": named},
-        {"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]},
         {},
     ]
     policies = [Policy(network_policy(egress=rules))]
@@ -131,3 +131,8 @@ def test_a_block_of_all_addresses_is_read_from_the_policy() -> None:
         Condition(ALL_ADDRESSES, (), True),
         Condition(ALL_ADDRESSES, (tcp(80) | ports("tcp", 90, 99) | ports("udp"),), True),
     ]
+
+
+def test_a_side_has_blocks_if_any_condition_names_addresses() -> None:
+    assert Side((condition(PODS), condition(NET, is_block=True))).has_blocks
+    assert not Side((condition(PODS),)).has_blocks

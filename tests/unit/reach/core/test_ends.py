@@ -49,6 +49,11 @@ def test_any_difference_that_can_affect_a_connection_separates_pods(
     assert groups(pod(1), pod(2, **difference), pod(3)) == [[1, 3], [2]]
 
 
+def test_ends_are_sorted_by_workload_and_then_by_the_name_of_their_pod() -> None:
+    api = pod(11, name="shop/deployment/api")
+    assert groups(pod(9), pod(10, declares=(80,)), api) == [[11], [10], [9]]
+
+
 def test_a_pod_that_an_unenforced_policy_may_select_is_separate() -> None:
     unknown = pod(2)
     unknown.is_unknown = True

@@ -62,6 +62,11 @@ def test_each_port_gets_its_best_verdict_unless_it_is_unknown() -> None:
     assert list(access.verdicts(tcp(3))) == [("by-address", tcp(3))]
 
 
+def test_a_port_may_be_reached_if_any_pod_reaches_it_or_that_is_unknown() -> None:
+    access = Access(for_some=tcp(1), unknown=tcp(2), undefined=tcp(3))
+    assert [access.may_reach(number) for number in (1, 2, 3)] == [True, True, False]
+
+
 def test_rows_omit_what_is_blocked_and_mark_known_ports_that_depend_on_the_plugin() -> None:
     access = Access(tcp(1), tcp(1), tcp(1, 2), unknown=tcp(3), undefined=tcp(2, 3, 4))
     assert list(table_of(access).rows()) == [
