@@ -100,9 +100,9 @@ test-rest: setup
 rest-concurrent:
 	@$(CONCURRENT_STEPS) rest-suite rest-builds
 
-# One more worker than CPUs, because many of these tests wait for timers.
+# Two workers for each CPU, because many of these tests wait for timers.
 rest-suite: setup
-	$(PYTEST) $(call workers,$(CPUS) + 1) -m "not serial" $(addprefix --ignore=,$(GATE)) $(SUITE)
+	$(PYTEST) $(call workers,$(CPUS) * 2) -m "not serial" $(addprefix --ignore=,$(GATE)) $(SUITE)
 
 rest-builds:
 	@$(STEPS) --jobs 1 $(REST_BUILDS)
@@ -113,7 +113,7 @@ rest-serial: setup
 
 # compose.yaml on the host's Docker engine, or as root on a private one.
 test-compose: setup
-	PATH="$(abspath $(BIN)):$$PATH" tests/compose/run --quiet
+	PATH="$(abspath $(BIN)):$$PATH" tests/compose/run --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE)
 
 # The pytest plugin with the oldest Python and the lowest declared versions of the dependencies.
 test-lowest: setup
@@ -126,7 +126,8 @@ test-macos: setup
 	PYTHONPATH="$(abspath tests/support/macos/startup)" $(PYTEST) -p tests.support.macos.linux_only \
 	  $(call workers,$(CPUS)) -m "not serial" $(MACOS_PATHS)
 
-# Four times the random examples: before a release, and after changes to the lower layers.
+# Four times the random examples, and the tests marked "thorough": before a release, and after changes
+# to the lower layers.
 thorough: setup
 	@$(STEPS) test-all HYPOTHESIS_PROFILE=whole
 	$(PYTEST) --timeout 0 examples/testing/search/test_*.py

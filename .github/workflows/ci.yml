@@ -22,9 +22,10 @@ jobs:
     container:
       image: python:3.11-bookworm
       options: --privileged --init
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 90 }}
     env:
-      # Pushes get the same Hypothesis examples each time; the weekly run draws new ones.
+      # Pushes get the same Hypothesis examples each time.  The weekly run draws new ones, and includes
+      # the tests marked "thorough".
       HYPOTHESIS_PROFILE: ${{ github.event_name == 'schedule' && 'random' || 'brief' }}
     steps:
       - uses: actions/checkout@v7

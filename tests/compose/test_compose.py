@@ -247,6 +247,7 @@ def test_a_cluster_outlives_down_but_not_its_volumes(project: Project) -> None:
         assert project.run("docker", *kind, "-q", "--filter", label).out == ""
 
 
+@pytest.mark.thorough
 def test_the_readme_commands_start_weave(clone: Path) -> None:
     with Project(clone, "weave", PODWIRE_NETWORK="weave", **SECOND).started() as started:
         check_readme_commands(started, "weave")
@@ -272,6 +273,7 @@ def test_the_readme_commands_start_gossip_which_relays_along_a_line(clone: Path)
         wait_until("packets take two relays", takes_both_relays)
 
 
+@pytest.mark.thorough
 def test_the_readme_commands_start_the_compiled_image(clone: Path, tmp_path: Path) -> None:
     """The build stage has no installed Podwire, and no compiler until it installs one."""
     variables = {"PODWIRE_PACKET_PATH": "compiled", "MYPYC_OPT_LEVEL": "0", **SECOND}

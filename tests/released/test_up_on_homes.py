@@ -74,6 +74,12 @@ def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) 
     )
 
 
+@pytest.mark.thorough(
+    "cluster-1-flannel",
+    "cluster-1-db2d9a8f-calico",
+    "cluster-1-db2d9a8f-flannel",
+    "cluster-1-db2d9a8f-gossip",
+)
 @pytest.mark.parametrize("folder", ALL_HOMES)
 def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
     cluster = Podwire(tmp_path / "home", folder.name)

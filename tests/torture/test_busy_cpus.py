@@ -43,6 +43,7 @@ def count_retries(logs: Path) -> Counter[str]:
     return counts
 
 
+@pytest.mark.thorough("flannel", "calico", "weave")
 @pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
 def test_a_network_converges_with_few_retries(network: str) -> None:
     with tempfile.TemporaryDirectory(prefix="pw-") as home:

@@ -16,7 +16,7 @@ from podwire.emulator.base.tls.support import NO_TLS
 from podwire.emulator.learn import catalog
 from podwire.emulator.learn.site.bundle import write_runtime
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
-from tests.support.effort import USUAL, examples
+from tests.support.effort import is_thorough
 from tests.support.macos.transcript import ON_NODE
 from tests.support.pyodide import scenarios
 from tests.support.pyodide.node import in_pyodide, needs_node
@@ -26,11 +26,9 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
 
-# Each lesson takes up to a minute, so only `make thorough` runs them all.
-IS_THOROUGH = examples(USUAL) >= USUAL
-# A run also depends on the version of Python: in 3.11, requests are handled in another order, which
-# changes random names and addresses.
-COMPARES_ALL = IS_THOROUGH and sys.version_info >= (3, 13)
+# Each lesson takes up to a minute, so only `make thorough` runs them all.  A run also depends on
+# the version of Python: 3.11 handles requests in another order, which changes names and addresses.
+COMPARES_ALL = is_thorough() and sys.version_info >= (3, 13)
 # The page's own files and the lessons get the rest of 20 MB.
 MAX_RUNTIME_BYTES = 18_500_000
 API = "172.17.4.101:6443"
@@ -68,7 +66,8 @@ def test_the_runtime_is_small_and_has_the_licenses(site: Path) -> None:
         assert len(licenses.partition(f"==== {name} ")[2].partition("\n====")[0]) > 400, name
 
 
-@pytest.mark.parametrize("name", catalog.NAMES if IS_THOROUGH else ["dns"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", catalog.NAMES)
 def test_a_lesson_passes_verify(site: Path, name: str) -> None:
     (reported,) = in_pyodide(site, ["verify", name])
     assert "the checks still pass after the pods are recreated" in reported

@@ -143,6 +143,7 @@ async def violations_throughout(page: Page, nodes: int) -> list[str]:
     return [each for moment in found for each in moment]
 
 
+@pytest.mark.thorough("gossip-3", "gossip-30")
 @pytest.mark.parametrize(
     ("network", "nodes"),
     [("gossip", 3), ("gossip", 8), ("gossip", 30), ("weave", 4), ("calico", 3)],

@@ -130,6 +130,7 @@ def run_checks(file: dict[str, Any], mode: Any, directory: Path, *groups: str) -
     assert not failures, "\n".join(failures)
 
 
+@pytest.mark.thorough("calico-real", "gossip-real", "weave-real")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("network", NETWORKS)
 def test_every_field_has_its_effect(network: str, mode: str, tmp_path: Path) -> None:

@@ -28,6 +28,7 @@ def podwire(tmp_path: Path) -> Iterator[Podwire]:
     cluster.podwire("down")
 
 
+@pytest.mark.thorough
 @pytest.mark.slow
 def test_many_changes_do_not_grow_memory_or_disk_use(podwire: Podwire) -> None:
     months = Months(podwire, TEXT_BYTES)

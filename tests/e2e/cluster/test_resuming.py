@@ -167,6 +167,7 @@ def test_fresh_starts_empty(stored: Stored) -> None:
     assert stored.podwire.get("deployments")["items"] == []
 
 
+@pytest.mark.thorough("calico", "weave")
 @pytest.mark.parametrize(
     ("network", "number"),
     [

@@ -56,6 +56,7 @@ class ScriptedJudge(Judge):
         return self.score([change], Result(plan.seed, SHAPE.name, ()))
 
 
+@pytest.mark.thorough
 def test_each_criterion_can_fail() -> None:
     plans = [Plan(seed, SHAPE, (), False) for seed in range(len(CASES))]
     results = [*run_plans(plans, create=ScriptedJudge)]

@@ -103,6 +103,7 @@ def images(home: Path) -> Iterator[Images]:
         podwire.podwire("down")
 
 
+@pytest.mark.thorough
 def test_go_node_and_java_speak_tls_to_each_other(images: Images, tmp_path: Path) -> None:
     go, node, java = program("go"), program("node"), program("java")
     server, home = tmp_path / "server", Path(java).parent.parent

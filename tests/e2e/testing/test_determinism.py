@@ -29,6 +29,7 @@ def digest_of_a_process(script: Path, hash_seed: str, seed: int, folder: Path) -
     return done.stdout.strip()
 
 
+@pytest.mark.thorough("test_flannel_leases*")
 @pytest.mark.parametrize(
     ("world", "others"),
     # One other seed shows that the digest depends on the events.

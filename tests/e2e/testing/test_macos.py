@@ -69,6 +69,7 @@ def test_users_code_under_the_plugin() -> None:
     assert code == 0, out
 
 
+@pytest.mark.thorough("learn*")
 @pytest.mark.parametrize(
     ("words", "text"),
     [

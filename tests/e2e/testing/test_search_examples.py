@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.thorough("checkout", "payments", "storefront")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", ["checkout", "leases", "payments", "storefront"])
 def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
@@ -44,6 +45,7 @@ def test_only_the_planted_operator_acts_after_a_pause(tmp_path: Path) -> None:
     assert re.search(r"> +assert terms == sorted\(terms\)", out), out
 
 
+@pytest.mark.thorough("4.5.5*")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("version", "pattern"),

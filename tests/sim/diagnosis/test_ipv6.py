@@ -38,6 +38,7 @@ async def repair(cluster: Cluster, remedy: str) -> None:
     await sh(cluster, words[at - 1], shlex.join(words[at + 1 :]))
 
 
+@pytest.mark.thorough("calico-racks")
 @pytest.mark.parametrize(
     "_",
     [

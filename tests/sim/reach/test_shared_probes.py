@@ -41,6 +41,7 @@ def layered_policies() -> list[dict[str, Any]]:
     ]
 
 
+@pytest.mark.thorough("2", "3")
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_shared_probes_agree_with_single_ones(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     results: list[tuple[str, bool, bool]] = []
