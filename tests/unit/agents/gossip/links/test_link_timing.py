@@ -1,0 +1,233 @@
+"""The exact times and counts behind the verdict on one link."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from podwire.agents.gossip.core.links.link import Link, LinkPolicy, LinkState, Route
+from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.round_trip import RoundTrip
+from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
+from podwire.agents.gossip.core.settings import PROFILES
+
+UP, LOSSY, DOWN = LinkState
+
+
+def new_link(**policy) -> Link:
+    """Return a link with a timeout of 6.5 s: it retries after 1 s, and measures every 0.25 s."""
+    return Link(Route(2), LinkPolicy(6.5, **{"clean_answers": 5, **policy}))
+
+
+def unanswered_pings(link: Link) -> tuple[list[float], float]:
+    """Return the times of the pings until a silent link is down, and the time of that verdict."""
+    times = []
+    while link.is_busy:
+        now = link.get_timer()
+        if link.wants_ping(now):
+            times.append(link.sent(now).at)
+    assert link.state is DOWN
+    return times, now
+
+
+def play(link: Link, results: str, start: float = 0.0) -> float:
+    """Send a ping in each second, "+" answered and "-" lost; return when all are counted."""
+    for step, result in enumerate(results):
+        ping = link.sent(start + step)
+        if result == "+":
+            link.answered(ping, ping.at)
+    end = start + len(results) + 7
+    link.wants_ping(end)
+    return end
+
+
+def test_the_timeout_follows_the_probe_timeout_but_has_a_minimum() -> None:
+    timeouts = [LinkPolicy.of(PROFILES[name]).timeout_s for name in ("fast", "lan", "wan")]
+    assert timeouts == pytest.approx([0.26, 0.65, 3.9])
+    assert [LinkPolicy(1, patience).is_host_busy for patience in (1.5, 1.51)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("patience", "round_trip_s", "sparingly", "first_times", "down_at"),
+    [
+        (1, 0, False, [10, 11, 12], 16.5),
+        (1, 0, True, [10, 12, 14], 16.5),
+        (2, 0, False, [10, 12, 14], 23),
+        (1, 3, False, [10, 14, 15], 22.5),
+        (1, 16, False, [10, 28, 30], 48.5),
+    ],
+)
+def test_retries_and_the_verdict_allow_for_the_host_s_load_and_the_latency(
+    patience, round_trip_s, sparingly, first_times, down_at
+) -> None:
+    link = new_link(patience=patience)
+    link.round_trip.seconds = round_trip_s
+    link.check(10.0, sparingly=sparingly)
+    link.check(10.5)
+    times, verdict_at = unanswered_pings(link)
+    assert (times[:3], verdict_at, link.overdue_at) == (first_times, down_at, math.inf)
+
+
+def test_a_ping_is_overdue_after_one_retry_and_its_round_trip() -> None:
+    link = new_link(patience=2)
+    link.round_trip.seconds = 3
+    assert link.overdue_at == math.inf
+    link.sent(10.0)
+    link.check(10.5)
+    assert (link.overdue_at, link.get_timer()) == (15, 15)
+
+
+def test_a_measurement_retries_without_waiting_for_the_round_trip() -> None:
+    link = new_link()
+    link.round_trip.seconds = 16
+    link.measure(10.0)
+    assert unanswered_pings(link)[0][:3] == [10, 11, 12]
+
+
+@pytest.mark.parametrize(("gap", "retries"), [(1, 14), (3, 22), (30, 100)])
+def test_a_link_that_has_lost_pings_may_be_silent_for_longer(gap, retries) -> None:
+    link = new_link()
+    now = play(link, "+" + "-" * gap + "+")
+    link.check(now, sparingly=True)
+    times, verdict_at = unanswered_pings(link)
+    assert (times[1] - now, verdict_at - now) == (1, 6.5 + retries)
+
+
+def test_a_missing_answer_counts_as_lost_only_after_the_timeout() -> None:
+    link = new_link()
+    link.measure(0.0, strictly=True)
+    link.measure(0.0)
+    link.sent(0.0)
+    link.answered(link.sent(1.0), 1.0)
+    assert (link.get_timer(), link.wants_ping(6.49), link.state) == (6.5, False, UP)
+    link.wants_ping(6.5)
+    assert link.state is LOSSY
+
+
+@pytest.mark.parametrize(
+    ("results", "state", "is_measuring"),
+    [
+        ("+" * 23, UP, True),
+        ("+" * 24, UP, False),
+        ("-+-+-+", UP, True),
+        ("-+-+-+-+", LOSSY, False),
+        ("---+---+---+", UP, True),
+        ("-+-+" + "+" * 5 + "-+-+", LOSSY, False),
+        ("-+-+" + "+" * 6 + "-+-+", UP, True),
+    ],
+)
+def test_a_gap_outweighs_eight_answers_in_a_measurement(results, state, is_measuring) -> None:
+    link = new_link(clean_answers=40)
+    link.measure(0.0)
+    play(link, results)
+    assert (link.state, link.is_measuring) == (state, is_measuring)
+
+
+def test_a_lossy_link_is_pinged_quickly_after_two_answers_and_is_up_after_enough() -> None:
+    link = new_link()
+    link.measure(0.0, strictly=True)
+    now = play(link, "-+")
+    seen = []
+    for _ in range(4):
+        seen.append((link.state, link.is_busy))
+        now = play(link, "+", now)
+    assert seen == [(LOSSY, False)] + [(LOSSY, True)] * 3
+    assert (link.state, link.is_busy) == (UP, False)
+    link.check(now)
+    assert unanswered_pings(link)[1] == now + 6.5
+
+
+@pytest.mark.parametrize(("start", "answers"), [(52.0, 10), (52.5, 3)])
+def test_a_link_needs_ten_answers_to_recover_and_three_after_eight_timeouts(start, answers) -> None:
+    link = new_link()
+    link.check(0.0)
+    unanswered_pings(link)
+    now = play(link, "+" * (answers - 1), start)
+    assert (link.state, link.is_busy) == (DOWN, True)
+    play(link, "+", now)
+    assert link.state is UP
+
+
+def test_a_link_that_loses_a_ping_while_it_recovers_is_lossy() -> None:
+    link = new_link()
+    link.assume_down()
+    link.measure(0.0)
+    assert not link.is_measuring
+    play(link, "+-+")
+    assert link.state is LOSSY
+
+
+def test_a_reopened_link_forgets_its_silence() -> None:
+    link = new_link()
+    link.check(0.0)
+    unanswered_pings(link)
+    link.reopen(20.0)
+    assert (link.state, link.get_timer()) == (UP, 20)
+    play(link, "+", 20.0)
+    assert (link.state, link.is_busy) == (UP, False)
+
+
+def test_an_ack_counts_once_for_ten_seconds_and_not_after_its_link_was_removed() -> None:
+    sent, answers = [], []
+    pinger = Pinger(lambda route, seq: sent.append(seq))
+    links = [new_link() for _ in range(3)]
+    for link in links:
+        pinger.add(link, lambda link, now: answers.append(link.answered_at == now))
+        link.assume_down()
+        link.check(1.0)
+        pinger.schedule(link)
+    pinger.handle_timer(1.0)
+    assert (len(set(sent)), min(sent) >= PROBE_SEQUENCES) == (3, True)
+
+    answers.clear()
+    pinger.remove(links[0])
+    pinger.handle_timer(11.0)
+    for seq in (sent[0], sent[1], sent[1]):
+        pinger.acked(seq, 11.0)
+    pinger.remove(links[1])
+    pinger.schedule(links[1])
+    pinger.handle_timer(11.01)
+    pinger.acked(sent[2], 11.01)
+    assert (answers, pinger.get_timer()) == ([True], math.inf)
+
+
+# -- the round trip --------------------------------------------------------------------------------
+
+
+def estimates(*samples: float) -> list[tuple[float, bool]]:
+    """Return the estimate after each round trip, and whether another ping should follow."""
+    round_trip, results = RoundTrip(quick_s=0.5), []
+    for step, sample_s in enumerate(samples):
+        is_surprising = round_trip.add(8.0 * step, 8.0 * step + sample_s)
+        results.append((round(round_trip.seconds, 6), is_surprising))
+    return results
+
+
+def test_a_sudden_delay_is_checked_and_forgotten_if_the_next_ack_is_quick() -> None:
+    assert estimates(0.25, 0.5, 0.25) == [(0.25, False), (0.5, True), (0.25, False)]
+
+
+def test_a_confirmed_delay_fades_slowly_and_is_gone_after_three_quick_acks_in_a_row() -> None:
+    assert estimates(4, 1, 0, 0, 1, 0, 0, 0.25) == [
+        (4, True),
+        (3.8, False),
+        (3.61, True),
+        (3.4295, True),
+        (3.258025, False),
+        (3.095124, True),
+        (2.940368, True),
+        (0.25, False),
+    ]
+
+
+def test_a_false_alarm_is_allowed_for_during_two_minutes_up_to_one_second() -> None:
+    round_trip = RoundTrip(quick_s=0.5)
+    assert (round_trip.allowance_s, round_trip.is_negligible) == (0, True)
+    round_trip.note_false_alarm(0.5, 10.0)
+    assert (round_trip.allowance_s, round_trip.is_negligible) == (0.5, False)
+    round_trip.note_false_alarm(3.0, 10.0)
+    round_trip.add(130.0, 130.0)
+    assert round_trip.allowance_s == 1
+    round_trip.add(131.0, 131.0)
+    assert round_trip.allowance_s == 0
