@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 CPU_FACTOR = 3
 CPU_MARGIN_SECONDS = 3
 MEMORY_LIMIT_BYTES = 4 << 30
+PROGRESS_SECONDS = 60
 
 # The exit codes of a fork.
 _PASSED, _FAILED, _BROKEN = 0, 1, 2
@@ -143,6 +144,7 @@ class MutationSession:
         """Fill ``outcomes``, and return the tests that caught a mutant."""
         running: dict[int, Mutant] = {}
         failed_tests = set()
+        reported_at = time.monotonic()
 
         def finish_one() -> None:
             pid = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT).si_pid
@@ -158,6 +160,9 @@ class MutationSession:
                 continue
             if len(running) >= self._jobs:
                 finish_one()
+            if time.monotonic() - reported_at >= PROGRESS_SECONDS:
+                reported_at = time.monotonic()
+                print(f"{len(self.outcomes)} of {len(self._mutants)} tested", file=sys.__stderr__)
             running[self._fork(self._run_mutant, mutant, tests)] = mutant
         while running:
             finish_one()
