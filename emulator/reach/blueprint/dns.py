@@ -1,4 +1,9 @@
-"""Finds the input's cluster DNS, and adds what it lacks; pure."""
+"""Finds cluster DNS in the user's manifests, and builds the objects that are missing.
+
+Policies select the DNS pods by their labels and ports, so the emulated CoreDNS must look like the
+user's.  If the manifests have DNS pods, CoreDNS runs in them.  Otherwise this module adds a
+Deployment that fits their DNS Service, or the usual Service of Kubernetes.  It is pure.
+"""
 
 from __future__ import annotations
 

@@ -35,9 +35,9 @@ POLL_S: Final = 0.5
 # Longer than any daemon defers a change.  In virtual time, where work takes no time, nodes have
 # therefore applied everything after so long without a change.
 QUIET_S: Final = 3.0
-# A pod that is not ready after so long without any change stays so.
+# A pod counts as stuck if it is still not ready after this long without any change.
 STUCK_S: Final = 45.0
-# Pods that fail again and again never stop changing.
+# This limits the whole wait, because pods that keep failing never stop changing.
 MAX_WAIT_S: Final = 600.0
 
 
@@ -144,7 +144,7 @@ def why_not_ready(pod: Object) -> str:
 
 
 def _is_final(pod: Object, failed_nodes: Collection[str]) -> bool:
-    """Return whether a pod is ready, or cannot become so."""
+    """Return whether a pod is ready, or will never become ready."""
     if pod["spec"].get("nodeName") in failed_nodes:
         return True
     is_unschedulable = (condition_of(pod, "PodScheduled") or {}).get("status") == "False"

@@ -41,9 +41,9 @@ class DirectorySnapshot:
     def __init__(self, root: Path) -> None:
         self._root = os.path.realpath(root)
         self._saved: dict[str, _Saved] = {}
-        for folder, folders, files in os.walk(self._root):
-            for name in (*folders, *files):
-                path = os.path.join(folder, name)
+        for directory, directories, files in os.walk(self._root):
+            for name in (*directories, *files):
+                path = os.path.join(directory, name)
                 self._saved[path] = _read(path, os.lstat(path).st_mode)
         # The descriptors that ``release`` closed, by their numbers.
         self._open: dict[int, _OpenFile] = {}
@@ -84,9 +84,9 @@ class DirectorySnapshot:
             os.dup2(reopened, number, inheritable=False)
             os.close(reopened)
 
-    def _prune(self, folder: str, intact: set[str]) -> None:
+    def _prune(self, directory: str, intact: set[str]) -> None:
         """Delete the entries that cannot be restored in place, and collect the unchanged ones."""
-        for entry in list(os.scandir(folder)):
+        for entry in list(os.scandir(directory)):
             mode = entry.stat(follow_symlinks=False).st_mode
             saved = self._saved.get(entry.path)
             if saved is None or saved.mode != mode:
