@@ -141,7 +141,9 @@ def _conditions(
         for each in pod.init_containers
         if not _init_done(each.always_restarted, record.container(each.name))
     ]
-    not_ready = [each.name for each in pod.containers if not record.container(each.name).is_ready]
+    sidecars = [each for each in pod.init_containers if each.always_restarted]
+    serving = (*sidecars, *pod.containers)
+    not_ready = [each.name for each in serving if not record.container(each.name).is_ready]
     wanted: list[tuple[str, bool, str, str]] = []
     if config.behavior.has_full_pod_status:
         alive = bool(record.sandbox_id) and not record.sandbox_gone

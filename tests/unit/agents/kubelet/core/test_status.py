@@ -237,3 +237,16 @@ def test_a_pod_is_guaranteed_only_if_every_container_requests_its_limits() -> No
     for section in ("limits", "requests"):
         only_cpu = container(resources={section: {"cpu": "1"}})
         assert qos_class(pod_spec(containers=[only_cpu])) == "Burstable"
+
+
+def test_a_pod_is_not_ready_while_a_sidecar_is_not() -> None:
+    def ready_conditions(side: ContainerRecord) -> list[dict[str, Any]]:
+        record = pod_record(side, exited(0, "init"), running())
+        return status_of(record, initContainers=[sidecar(), container("init")])["conditions"][2:4]
+
+    assert ready_conditions(running("side")) == [condition("Ready"), condition("ContainersReady")]
+    why = {"reason": "ContainersNotReady", "message": "containers with unready status: [side]"}
+    assert ready_conditions(running("side", ready=False)) == [
+        condition("Ready", "False", **why),
+        condition("ContainersReady", "False", **why),
+    ]
