@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import quantity
+from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[s
         return simple[path]
     if path in ("metadata.labels", "metadata.annotations"):
         table = meta.get(path.partition(".")[2]) or {}
-        return "\n".join(f'{key}="{value}"' for key, value in sorted(table.items()))
+        return "\n".join(f"{key}={quote(value)}" for key, value in sorted(table.items()))
     match = re.fullmatch(r"metadata\.(labels|annotations)\['(.*)'\]", path)
     if match:
         return str((meta.get(match[1]) or {}).get(match[2], ""))

@@ -202,3 +202,8 @@ def test_a_sub_path_stays_inside_its_volume() -> None:
     ):
         with pytest.raises(ContainerConfigError, match=message):
             mount_path_in({"subPathExpr": expression}, {"EMPTY": ""})
+
+
+def test_the_downward_api_writes_each_annotation_as_one_quoted_line() -> None:
+    pod = pod_spec(metadata={"annotations": {"applied": '{"a":"\\"}\n'}})
+    assert field_value("metadata.annotations", pod, CONFIG, ()) == r'applied="{\"a\":\"\\\"}\n"'
