@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.limitrange import KIND as LIMIT_RANGE
-from podwire.emulator.kube.apimachinery.kinds.core.pod import qos_class
 from podwire.emulator.kube.apimachinery.kinds.core.resourcequota import KIND as RESOURCE_QUOTA
 from podwire.emulator.kube.apimachinery.objects import copy_json, name_of
 from podwire.emulator.kube.apimachinery.policy import limitranger, quota
+from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -67,7 +67,7 @@ class NamespaceLimits:
             if resource.plural == "pods":
                 limitranger.fill_in(obj, each)
         if resource.plural == "pods":
-            obj["status"]["qosClass"] = qos_class(obj["spec"])
+            obj["status"]["qosClass"] = pod_qos_class(obj["spec"])
             # A default may be less than what is asked for.
             found = resource.strategy.validate(obj)
             if found:

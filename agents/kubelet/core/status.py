@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.record import State
+from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
@@ -119,18 +120,7 @@ def own_status(status: Object) -> Object:
 
 def qos_class(pod: PodSpec) -> str:
     """Guaranteed, Burstable or BestEffort, from cpu and memory alone."""
-    containers = pod.init_containers + pod.containers
-    has_any, is_exact = False, True
-    for container in containers:
-        limits = container.resources.get("limits") or {}
-        requests = container.resources.get("requests") or {}
-        has_any = has_any or bool(limits or requests)
-        for name in ("cpu", "memory"):
-            if name not in limits or requests.get(name, limits[name]) != limits[name]:
-                is_exact = False
-    if not has_any:
-        return "BestEffort"
-    return "Guaranteed" if is_exact else "Burstable"
+    return pod_qos_class(pod.obj["spec"])
 
 
 def _conditions(

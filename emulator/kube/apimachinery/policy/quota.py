@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 from podwire.emulator.kube.apimachinery.quantity import parse, plus
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
@@ -155,11 +156,7 @@ def _in_scope(pod: Object, wanted: Object) -> bool:
             "DoesNotExist": not name,
         }
         return found.get(str(operator), False)
-    best_effort = not any(
-        dig(container, "resources", kind)
-        for container in items(spec, "containers") + items(spec, "initContainers")
-        for kind in ("requests", "limits")
-    )
+    best_effort = pod_qos_class(spec) == "BestEffort"
     ends = spec.get("activeDeadlineSeconds") is not None
     return {
         "Terminating": ends,

@@ -25,6 +25,7 @@ from podwire.emulator.kube.apimachinery.objects import (
     set_default,
     sub,
 )
+from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 from podwire.emulator.kube.apimachinery.resources import (
     ALL,
     CREATE_ONLY,
@@ -93,24 +94,7 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
 
 
 def _prepare_for_create(obj: Object) -> None:
-    obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj["spec"])}
-
-
-def qos_class(spec: Object) -> str:
-    """``status.qosClass`` (component-helpers qos)."""
-    containers = items(spec, "containers") + items(spec, "initContainers")
-    any_set = False
-    guaranteed = True
-    for container in containers:
-        resources = container.get("resources") or {}
-        limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
-        any_set = any_set or bool(limits) or bool(requests)
-        for name in ("cpu", "memory"):
-            if name not in limits or requests.get(name, limits[name]) != limits[name]:
-                guaranteed = False
-    if not any_set:
-        return "BestEffort"
-    return "Guaranteed" if guaranteed else "Burstable"
+    obj["status"] = {"phase": "Pending", "qosClass": pod_qos_class(obj["spec"])}
 
 
 def _validate(obj: Object) -> list[FieldError]:

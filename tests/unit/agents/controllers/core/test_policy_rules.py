@@ -165,3 +165,11 @@ def test_a_new_condition_keeps_the_rest_of_the_status() -> None:
     assert certificates.with_condition(obj(), "Failed", "Why", "text", NOW) == {
         "conditions": [added]
     }
+
+
+def test_a_pod_that_requests_only_storage_is_in_the_best_effort_scope() -> None:
+    quota = obj(spec={"hard": {"pods": "5"}, "scopes": ["BestEffort"]})
+    for resource, used in (("ephemeral-storage", "1"), ("memory", "0")):
+        user = pod(spec={"containers": [{"resources": {"requests": {resource: "1Gi"}}}]})
+        [patch] = plan_status(quota, [("pods", user)], NOW).actions
+        assert patch.body["status"]["used"] == {"pods": used}

@@ -250,3 +250,9 @@ def test_a_pod_is_not_ready_while_a_sidecar_is_not() -> None:
         condition("Ready", "False", **why),
         condition("ContainersReady", "False", **why),
     ]
+
+
+def test_other_resources_than_cpu_and_memory_leave_a_pod_best_effort() -> None:
+    storage = {"ephemeral-storage": "1Gi"}
+    pod = pod_spec(containers=[container(resources={"requests": storage, "limits": storage})])
+    assert qos_class(pod) == "BestEffort"
