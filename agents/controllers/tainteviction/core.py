@@ -39,7 +39,8 @@ def eviction_delay(
         covering = [toleration for toleration in given if tolerates(toleration, taint)]
         if not covering:
             return 0.0
-        used += covering
+        # As in GetMatchingTolerations, later tolerations of the same taint do not count.
+        used.append(covering[0])
     limits = [float(t["tolerationSeconds"]) for t in used if t.get("tolerationSeconds") is not None]
     return max(0.0, min(limits)) if limits else None
 
