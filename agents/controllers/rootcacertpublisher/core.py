@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
+from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan, replacing
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import CONFIGMAPS
@@ -38,5 +38,6 @@ def plan_root_ca(namespace: Object | None, config_map: Object | None, ca_pem: st
         }
         return Plan((Create(CONFIGMAPS, obj, unless_exists=True),))
     if (config_map.get("data") or {}) != data:
-        return Plan((Patch(CONFIGMAPS, name, ROOT_CA, {"data": data}),))
+        body = {"data": replacing(config_map.get("data"), data)}
+        return Plan((Patch(CONFIGMAPS, name, ROOT_CA, body),))
     return Plan()

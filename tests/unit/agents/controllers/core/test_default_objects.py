@@ -47,6 +47,12 @@ def test_a_changed_root_certificate_is_restored() -> None:
         assert patch.body == {"data": {"ca.crt": "pem"}}
 
 
+def test_other_keys_are_removed_from_the_root_certificates_config_map() -> None:
+    config_map = obj() | {"data": {"ca.crt": "pem", "extra": "x"}}
+    [patch] = plan_root_ca(obj("shop"), config_map, "pem").actions
+    assert patch.body == {"data": {"ca.crt": "pem", "extra": None}}
+
+
 def test_a_deleted_namespace_is_emptied_until_it_loses_this_finalizer() -> None:
     spec = {"finalizers": ["kubernetes", "other"]}
     terminating = obj(spec=spec, deleting=True)
