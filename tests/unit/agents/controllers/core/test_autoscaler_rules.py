@@ -378,3 +378,9 @@ def test_each_kind_of_metric_that_fails_has_the_event_of_upstream() -> None:
         "failed to get cpu utilization: unable to get metrics for resource cpu: no server",
         "failed to get cpu usage: unable to get metrics for resource cpu: no server",
     ]
+
+
+def test_missing_pods_dampen_a_moderate_scale_up() -> None:
+    assert wish(*[7] * 9, "missing").replicas == 16
+    assert wish(*[5.5] * 8, "missing").replicas == 9
+    assert wish(*[5.5] * 8, "unready").replicas == 9

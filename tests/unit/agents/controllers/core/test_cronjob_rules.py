@@ -59,6 +59,7 @@ def test_a_job_has_the_metadata_of_its_template_and_its_time_in_the_time_zone() 
     assert job["spec"] == {"c": 3}
     status = with_started(active("old"), obj("new"), NOW)
     assert [each["name"] for each in status["active"]] == ["old", "new"]
+    assert with_started({}, obj("new"), NOW)["active"] == status["active"][1:]
 
 
 def test_a_start_after_the_deadline_is_skipped_with_a_warning() -> None:

@@ -459,3 +459,9 @@ def test_a_replica_failure_is_that_of_the_new_set_or_without_one_of_any() -> Non
     assert message(deployment(), replica_set(7, 1), failing(8)) == "quota 8"
     failed_before = deployment(status={"conditions": [condition("ReplicaFailure")]})
     assert message(failed_before, failing(8), replica_set(9, 1)) is None
+
+
+def test_a_replica_set_without_a_status_has_no_available_pod() -> None:
+    created = replica_set(9, 4)
+    del created["status"]
+    assert reported(deployment(), created)[0]["unavailableReplicas"] == 4

@@ -355,3 +355,43 @@ def test_a_mirrored_slice_copies_addresses_ports_and_metadata_and_is_patched_in_
     [patch] = mirrored(obj(labels={"a": "1"}) | {"subsets": [subset]}, created)
     assert patch.body == {"metadata": {"annotations": {"note": None}}}
     assert mirrored(obj()) == mirrored(obj(deleting=True) | {"subsets": [subset]}) == ()
+
+
+def test_endpoints_get_the_subsets_of_new_pods() -> None:
+    [create] = plan_endpoints(service(), [backend(1)], None).actions
+    [patch] = plan_endpoints(service(), [backend(1)], obj()).actions
+    assert patch.body == {"subsets": create.obj["subsets"]}
+
+
+def test_a_slice_with_named_ports_is_recognized_and_loses_endpoints_without_a_pod() -> None:
+    ports = [PORT_80 | {"name": "http"}]
+    current = stored_slice("a", 1) | {"ports": ports}
+    assert slices_plan(service(ports=ports), [backend(1)], current) == Plan()
+    current["endpoints"].append({"addresses": ["192.0.2.1"]})
+    assert contents(slices_plan(service(ports=ports), [backend(1)], current)) == [("a", [1])]
+    assert Layout([current]).slice_names == {"a"}
+
+
+def test_automatic_hints_are_not_rewritten_while_the_endpoints_stay() -> None:
+    current = stored_slice("a", 1, 2)
+    for each, zone in zip(current["endpoints"], ("east", "west"), strict=True):
+        each |= {"zone": "east", "hints": {"forZones": [{"name": zone}]}}
+    for _ in range(2):
+        options = {"zones": {"n1": "east"}, "auto": AutoHints({"east": 0.5, "west": 0.5})}
+        plan = slices_plan(service(metadata=AUTO), [backend(1), backend(2)], current, **options)
+        assert writes(plan) == []
+        first, second = current["endpoints"]
+        first["hints"], second["hints"] = second["hints"], first["hints"]
+
+
+def test_a_layout_remembers_the_other_slice_of_a_pod_that_was_in_two() -> None:
+    duplicate = stored_slice("b", 1)
+    layout = Layout([stored_slice("roomy"), stored_slice("a", 1), duplicate])
+    layout.slice_changed(duplicate, None)
+    assert layout.take_changes() == (["b", "a"], ["p1"])
+
+
+def test_a_layout_puts_no_pod_into_a_slice_that_is_being_deleted() -> None:
+    layout = Layout([stored_slice("leaving", deleting=True), stored_slice("a")])
+    layout.pod_changed("new")
+    assert layout.take_changes() == (["a"], ["new"])

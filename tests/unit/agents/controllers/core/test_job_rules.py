@@ -487,3 +487,22 @@ def test_a_replacement_inherits_the_failures_of_its_index() -> None:
     assert inherited(obj(annotations={FAILURES: "²", IGNORED_FAILURES: "x"})) == ("1", None)
     assert inherited(job_pod(failures=2, ignored=5)) == ("3", "5")
     assert inherited(job_pod(failures=2, ignored=5, status=exits(3))) == ("2", "6")
+
+
+def test_only_failed_pods_of_unsettled_indexes_are_to_be_replaced() -> None:
+    failed = job_pod("failed", "Failed", index=0)
+    others = [
+        job_pod("no index", "Failed"),
+        job_pod("settled", "Failed", index=1),
+        job_pod(index=2),
+    ]
+    assert pod_counts.to_be_replaced(PER_INDEX, [*others, failed], settled={1}) == {0: failed}
+
+
+def test_a_duplicate_is_deleted_once_even_if_it_is_also_the_newest_pod() -> None:
+    pods = (
+        job_pod("a", index=0),
+        job_pod("b", index=1, created=-2),
+        job_pod("c", index=0, created=-1),
+    )
+    assert names(step(job(**INDEXED | {"parallelism": 1}), *pods).drop) == ["c", "b"]

@@ -355,3 +355,8 @@ def test_the_condition_joins_all_protocols_and_only_a_new_owner_has_an_event() -
     ]
     facts = Announcement(node=FIRST, uses_bgp=True)
     assert subject["metadata"]["annotations"] == {ANNOUNCEMENT: facts.annotation(message)}
+
+
+def test_a_ready_node_is_a_candidate_even_if_it_is_accused_or_no_member() -> None:
+    candidates = {"a": Candidate({}, failed=("b",), has_report=True), "b": Candidate({})}
+    assert live_candidates(candidates, members=[]) == candidates

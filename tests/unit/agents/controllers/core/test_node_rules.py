@@ -100,6 +100,7 @@ def test_the_eviction_taint_needs_a_permission_and_then_stays_until_a_disruption
     no_schedule, no_execute = taint(key, "NoSchedule", -9), taint(key, "NoExecute", -9)
     waiting = node(ready, taints=[no_schedule, taint(other_key, "NoExecute")])
     assert wants_no_execute(waiting)
+    assert wants_no_execute(node(ready))
     assert taints_of(waiting) == [no_schedule]
     assert taints_of(waiting, may_evict=True) == [no_schedule, taint(key, "NoExecute")]
 

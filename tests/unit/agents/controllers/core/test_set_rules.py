@@ -249,3 +249,13 @@ def test_the_status_of_a_stateful_set_counts_live_pods_by_revision() -> None:
     assert statefulset.set_status(workload(), [], "new", NOW) == constant | empty
     just_ready = statefulset.set_status(workload(), [member(0, since=0)], "new", NOW)
     assert just_ready["availableReplicas"] == 1
+
+
+def test_a_member_has_volumes_if_it_has_either_claims_or_its_own() -> None:
+    with_claim = workload(volumeClaimTemplates=[obj("data")])
+    [claimed] = statefulset.make_pod(with_claim, 0, {}, "new")["spec"]["volumes"]
+    assert claimed["name"] == "data"
+    own = [{"name": "cache", "emptyDir": {}}]
+    created = statefulset.make_pod(workload(), 0, {"spec": {"volumes": own}}, "new")
+    assert created["spec"]["volumes"] == own
+    assert statefulset.make_claims(with_claim, 0)[0]["metadata"]["labels"] == {}

@@ -72,3 +72,8 @@ def test_the_summary_has_nanocores_and_bytes() -> None:
         "node": {"nodeName": "node-0", **usage},
         "pods": [{"podRef": {"name": "web"}, "containers": [{"name": "old", **usage}]}],
     }
+
+
+def test_a_node_that_has_just_started_reports_only_its_name() -> None:
+    expected = {"node": {"nodeName": "node-0"}, "pods": []}
+    assert summary("node-0", Rates(), program(0), [], NOW + 1) == expected

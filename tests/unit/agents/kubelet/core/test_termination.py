@@ -47,3 +47,8 @@ def test_a_sidecar_waits_for_the_main_containers_and_for_later_sidecars() -> Non
 def test_the_log_is_the_message_only_if_the_file_is_empty() -> None:
     assert termination_message(b"file", b"log", containers=1) == "file"
     assert termination_message(b"", b"one\ntwo\n", containers=1) == "one\ntwo\n"
+
+
+def test_the_containers_of_a_pod_share_12_kib_of_messages() -> None:
+    for containers, length in ((1, 4096), (3, 4096), (4, 3072)):
+        assert len(termination_message(b"x" * 5000, b"", containers)) == length
