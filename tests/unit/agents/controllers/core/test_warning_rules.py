@@ -61,7 +61,7 @@ def test_only_a_daemon_set_can_install_a_network_without_effect() -> None:
     assert found("DaemonSet", obj(), "apps/v1") == ()
 
 
-def test_each_annotation_is_checked_by_whoever_would_read_it() -> None:
+def test_each_annotation_is_checked_by_the_component_that_would_read_it() -> None:
     annotations = {
         "example.com/own": "bad",
         "cni.projectcalico.org/podIP": "bad",
