@@ -110,13 +110,10 @@ def _has_reacted(pod: Object) -> bool:
 
 
 def _is_never_evicted(pod: Object) -> bool:
-    """Return whether a pod tolerates an unreachable node; its shortest toleration counts."""
-    is_tolerated = False
+    """Return whether a pod tolerates an unreachable node; its first toleration counts."""
     for toleration in items(pod, "spec", "tolerations"):
         has_effect = toleration.get("effect") in (None, "", "NoExecute")
         if has_effect and toleration.get("key") in (None, "", _UNREACHABLE):
             seconds = toleration.get("tolerationSeconds")
-            if seconds is not None and seconds <= MAX_TOLERATION_S:
-                return False
-            is_tolerated = True
-    return is_tolerated
+            return seconds is None or bool(seconds > MAX_TOLERATION_S)
+    return False

@@ -150,12 +150,11 @@ def _tolerating_pods(node_name: str, taint: Object, evidence: Evidence) -> dict[
 
 def _tolerated_s(pod: Object, taint: Object) -> int:
     """Return for how long a pod tolerates a taint; 0 if not at all, or without a limit."""
-    limits: list[int] = []
     for toleration in pod["spec"].get("tolerations") or ():
-        seconds = toleration.get("tolerationSeconds")
-        if seconds is not None and _matches(toleration, taint):
-            limits.append(seconds)
-    return min(limits, default=0)
+        # The controller also takes the first one that matches.
+        if _matches(toleration, taint):
+            return int(toleration.get("tolerationSeconds") or 0)
+    return 0
 
 
 def _matches(toleration: Object, taint: Object) -> bool:

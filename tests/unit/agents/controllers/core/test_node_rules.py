@@ -27,6 +27,8 @@ from podwire.emulator.kube.client.placement import (
     UNSCHEDULABLE,
 )
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.map.core.timers import _tolerated_s
+from podwire.emulator.reach.outage import _is_never_evicted
 from tests.support.cluster.controller_values import NOW, Object, condition, obj, pod, stamp
 
 
@@ -175,6 +177,18 @@ def test_a_pod_stays_for_the_shortest_time_that_any_taint_allows() -> None:
     assert eviction_delay(tolerations[:2], taints) == 0
     assert no_execute_taints(node("True", taints=[taint("d", "NoSchedule"), *taints])) == taints
     assert no_execute_taints(None) == []
+
+
+@pytest.mark.parametrize(("first", "second"), [(None, 5), (60, 5), (5, None)])
+def test_the_map_and_reach_expect_the_eviction_that_the_first_toleration_gives(
+    first: int | None, second: int | None
+) -> None:
+    unreachable = taint(UNREACHABLE, "NoExecute")
+    tolerations = [{"operator": "Exists", "tolerationSeconds": each} for each in (first, second)]
+    subject = pod(spec={"tolerations": tolerations})
+    assert eviction_delay(tolerations, [unreachable]) == first
+    assert _tolerated_s(subject, unreachable) == (first or 0)
+    assert _is_never_evicted(subject) is (first is None)
 
 
 def test_a_pod_without_a_node_is_failed_if_it_ran_and_deleted_immediately() -> None:
