@@ -212,6 +212,8 @@ def routable(afi: Afi, keys: Sequence[bytes], block: bytes) -> Sequence[bytes]:
         if (
             stride > 1
             and stride * len(keys) == len(block)
+            # Prefixes of different sizes can have the same total size.
+            and block[::stride].count(block[0]) == len(keys)
             and not block[1::stride].translate(None, _GOOD_FIRST)
         ):
             return keys

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 
 from podwire.agents.bird.core.errors import BgpPeerError, error_text
@@ -295,6 +297,13 @@ def test_loopback_multicast_and_link_local_networks_are_not_routable() -> None:
     mixed = [X("080a"), X("180a0a0a"), X("087f")]
     assert routable(Afi.IPV4, mixed, b"".join(mixed)) == mixed[:2]
     assert routable(Afi.IPV4, [], b"") == []
+
+
+def test_a_bogus_network_is_found_among_prefixes_of_any_sizes() -> None:
+    good = [Net.parse(text).key for text in ("10.0.0.0/8", "10.1.0.0/16")]
+    bogus = Net.parse("127.1.1.0/24").key
+    for keys in itertools.permutations([*good, bogus]):
+        assert sorted(routable(Afi.IPV4, keys, b"".join(keys))) == good
 
 
 def test_a_network_covers_its_parts_in_the_same_family() -> None:
