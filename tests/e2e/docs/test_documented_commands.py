@@ -48,7 +48,10 @@ NOT_RUN: Final = {
     "make test": "it runs this test",
 }
 # What a reader without kubectl gets; --builtin hides the one that is installed here.
-BUILTIN_KUBECTL: Final = 'kubectl() { podwire kubectl --builtin "$@"; }'
+BUILTIN_KUBECTL: Final = """
+kubectl() { command podwire kubectl --builtin "$@"; }
+podwire() { if [ "$1" = kubectl ]; then kubectl "${@:2}"; else command podwire "$@"; fi; }
+"""
 
 
 def read(page: str) -> Page:
@@ -138,7 +141,7 @@ def test_the_python_example_passes(page: str, home: Path, tmp_path: Path) -> Non
 def test_the_list_of_commands_that_are_not_run_is_current() -> None:
     documented = {
         without_comment(command)
-        for page in (README, GETTING_STARTED)
+        for page in (README, GETTING_STARTED, REACH)
         for step in read(page).steps
         for command in step.commands
     }
