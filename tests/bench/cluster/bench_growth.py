@@ -183,6 +183,8 @@ async def measure(
         roles = Roles(status)
         roles.forget()
         what = f"{pods:,} pods on {len(clients)} nodes behind one Service, in all nodes' rules"
+        if services:
+            what = f"Cluster for {services:,} Services: {what}"
         ready_s, took_s = await growth.pods(pods)
         found = [Row(what, took_s, "s")]
         found.append(Row("… pods Running and in the EndpointSlices", pods / ready_s, "/s"))
