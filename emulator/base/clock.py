@@ -1,4 +1,8 @@
-"""The one place that reads the real clock."""
+"""The clock that components receive, so that the same code runs in real and in virtual time.
+
+Code that runs in both modes takes a ``Clock`` or uses its event loop's time.  Code that deals only
+with the real host, such as the CLI and the supervisor of processes, may call ``time`` directly.
+"""
 
 from __future__ import annotations
 
