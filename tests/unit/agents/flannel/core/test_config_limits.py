@@ -119,7 +119,7 @@ def test_another_backend_applies_to_both_families() -> None:
     assert parse().with_backend(BackendConfig("host-gw")).ipv6 is None
 
 
-def test_other_networks_narrow_the_range_of_their_own_family_only() -> None:
+def test_another_network_narrows_only_the_range_of_the_same_family() -> None:
     config = parse(**IPV6)
     narrowed = config.with_networks([P("fd00:1:0:10::/60"), P("10.2.16.0/20")])
     assert (narrowed.network, bounds(narrowed)) == (P("10.2.16.0/20"), ("10.2.16.0", "10.2.31.0"))
