@@ -201,7 +201,7 @@ def test_every_description_belongs_to_a_field() -> None:
 
 def test_every_field_that_the_source_reads_is_in_the_schema() -> None:
     """This finds a field that is read only under a condition that no sample file meets."""
-    sources = [*ROOT.glob("emulator/cluster/spec/*.py"), *ROOT.glob("agents/*/network.py")]
+    sources = [*ROOT.glob("emulator/cluster/spec/*.py"), *ROOT.glob("agents/*/*.py")]
     sources.remove(ROOT / "emulator/cluster/spec/schema.py")
     readers = [text for path in sources if "spec.fields import" in (text := path.read_text())]
     read = {
