@@ -16,7 +16,7 @@ from podwire.agents.bird.core.messages.message import ROUTE_REFRESH, UPDATE, mes
 from podwire.agents.bird.core.messages.update import split_update
 from podwire.agents.bird.core.net import Afi, parse_address
 from podwire.agents.bird.core.path import NextHop, Path
-from podwire.agents.bird.core.routes import adj_rib_out
+from podwire.agents.bird.core.routes import adj_rib_out, filter_cache
 from podwire.agents.bird.core.routes.adj_rib_out import BgpExporter
 from podwire.agents.bird.core.routes.channel import Stats
 from podwire.agents.bird.core.routes.export import ExportContext, exported_attributes, may_export
@@ -445,3 +445,44 @@ def test_only_an_untraced_internal_nonclient_with_add_path_skips_routes() -> Non
         Sender(IBGP._replace(rr_client=True), add_path=True),
     ]
     assert not any(each.skips_nonclients for each in [exporter, *(s.exporter for s in others)])
+
+
+def test_a_late_listener_learns_which_of_several_paths_is_withdrawn() -> None:
+    sender, trace = Sender(add_path=True).attach(), Recorder()
+    other = sender.rib.channel("other", external=True)
+    withdrawn = sender.announce(A)
+    other.announce([A], route(other, med=9))
+    sender.exporter.set_trace(trace)
+    sender.source.withdraw(0, [A])
+    assert trace.take() == [("exported", "removed", Afi.IPV4, A, withdrawn)]
+
+
+def test_a_changed_path_is_exported_as_the_table_has_it_for_each_network() -> None:
+    sender = Sender(add_path=True).attach()
+    path = sender.announce(A, B, C)
+    sender.take()
+    sender.rib.table.exporters.clear()
+    sender.announce(B, med=2)
+    sender.source.withdraw(0, [C])
+    sender.exporter.path_changed([A, B, C], sender.source, 0, path)
+    assert sender.take() == [([words(1) + B], 2), ([words(1) + C], None)]
+
+
+def test_a_feed_is_traced_as_complete_only_after_its_work_unless_it_has_none() -> None:
+    for keys, after, is_empty in [([], b"", True), ([A], b"", False), ([], END, False)]:
+        sender, trace = Sender(), Recorder()
+        sender.announce(*keys)
+        sender.exporter.set_trace(trace)
+        sender.exporter.start_feed(forced=False, after=after)
+        assert bool(trace.take("fed")) == is_empty
+        sender.finish()
+        assert bool(trace.take("fed")) != is_empty
+
+
+def test_a_full_filter_cache_starts_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(filter_cache, "MAX_RESULTS", 2)
+    cache, path = filter_cache.FilterCache(), route(Rib().channel())
+    first, _, cached, _, evicted = (
+        cache.of(ACCEPT_ALL, path, Afi.IPV4, key) for key in (A, B, A, C, A)
+    )
+    assert (cached is first, evicted is first) == (True, False)

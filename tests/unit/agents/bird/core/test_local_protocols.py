@@ -457,3 +457,20 @@ def test_addresses_are_traced_after_an_interface_comes_up_and_before_it_goes_dow
         assert trace.take() == expected
         trace_interfaces(trace, before, after, with_addresses=False)
         assert trace.take() == [call for call in expected if call[0] == "interface"]
+
+
+def test_a_held_kernel_protocol_postpones_its_writes() -> None:
+    sync = Sync()
+    sync.protocol.held = True
+    sync.learn(A)
+    assert (sync.write(), sync.protocol.busy) == ([], False)
+    sync.protocol.held = False
+    assert sync.write() == [kernel_route(NET_A, "10.0.0.9")]
+
+
+def test_a_new_listener_can_get_all_interfaces_without_a_direct_protocol() -> None:
+    host, trace = Host(kernel=KernelConfig()), Recorder()
+    host.local.set_trace("kernel1", trace)
+    host.local.trace_interfaces("kernel1")
+    host.local.trace_interfaces("static1")
+    assert trace.take() == [("interface", "eth0", "goes up")]

@@ -36,7 +36,7 @@ from podwire.agents.bird.core.messages.message import (
 from podwire.agents.bird.core.states import ProtoState, State
 from tests.support.bgp.bgp_core import NEIGHBOR, US, A, B, Bench, FakeKernel, Recorder, nic
 from tests.support.bgp.bgp_restarts import INSIDE, capable
-from tests.support.bgp.bgp_speakers import FAST, channel
+from tests.support.bgp.bgp_speakers import FAST, channel, speaker_config
 from tests.support.bgp.bgp_updates import update
 
 END_OF_RIB = (UPDATE, bytes(4))
@@ -480,3 +480,59 @@ def test_the_trace_follows_connections_and_states() -> None:
         ("proto_state_changed", ProtoState.FLUSH, False),
         ("proto_state_changed", ProtoState.DOWN, False),
     ]
+
+
+def test_a_message_may_arrive_in_pieces() -> None:
+    bench, data = Bench().establish(), message(UPDATE, update(INSIDE, A))
+    bench.speaker.receive_data(bench.number, data[:-1], now=100)
+    assert bench.keys() == []
+    bench.speaker.receive_data(bench.number, data[-1:], now=100)
+    assert bench.keys() == [A]
+
+
+def test_a_refresh_of_an_unknown_subtype_does_not_end_a_refresh() -> None:
+    bench = Bench().establish()
+    bench.announce(A)
+    for subtype, keys in ((1, [A]), (3, [A]), (2, [])):
+        bench.send(ROUTE_REFRESH, bytes((0, 1, subtype, 1)))
+        assert bench.keys() == keys
+
+
+def test_with_the_n_bit_a_shutdown_is_wrapped_in_a_hard_reset() -> None:
+    """RFC 8538 §3.1."""
+    bench = Bench(graceful_restart=GracefulRestart.ON, notification_restart=True)
+    bench.establish(capable(restart=Restart(120, notification=True, families=((1, True),))))
+    bench.announce(A)
+    bench.speaker.disable("x", now=100, text="hi")
+    assert (bench.sent()[-1], bench.keys()) == ((NOTIFICATION, b"\x06\x09\x06\x02\x02hi"), [])
+
+
+def test_a_protocol_is_down_only_after_its_stale_routes_are_flushed() -> None:
+    bench = Bench().establish()
+    bench.announce(A)
+    bench.lose()
+    bench.speaker.disable("x", now=100)
+    assert (bench.peer.proto_state, bench.keys()) == (ProtoState.FLUSH, [A])
+    bench.settle()
+    assert (bench.peer.proto_state, bench.keys()) == (ProtoState.DOWN, [])
+    assert bench.speaker.get_timer() is None
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        lambda speaker: speaker.disable("x", now=107),
+        lambda speaker: speaker.restart("x", now=107),
+        lambda speaker: speaker.reload("x", now=107),
+        lambda speaker: speaker.shut_down(now=107),
+        lambda speaker: speaker.bfd_down(NEIGHBOR, now=107),
+        lambda speaker: speaker.accepted(NEIGHBOR, now=107),
+        lambda speaker: speaker.configure(speaker_config("10.0.0.1"), now=107),
+    ],
+    ids=["disable", "restart", "reload", "shut_down", "bfd_down", "accepted", "configure"],
+)
+def test_a_tapped_message_has_the_time_of_the_input_that_caused_it(command) -> None:
+    bench, tap = Bench(bfd=BfdOptions()).establish(), Recorder()
+    bench.speaker.set_tap(tap)
+    command(bench.speaker)
+    assert {call[-1] for call in tap.take()} == {107}

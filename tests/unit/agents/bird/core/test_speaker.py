@@ -15,6 +15,7 @@ from podwire.agents.bird.core.config import (
     DirectConfig,
     GracefulRestart,
     KernelConfig,
+    Limit,
 )
 from podwire.agents.bird.core.events import HangUp, PeerListChanged, ProtocolLogged
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL, REJECT_ALL, Source
@@ -114,6 +115,8 @@ def test_new_filters_apply_without_a_new_session() -> None:
     bench.sent()
     bench.reconfigure(ipv4=channel(import_filter=rejecting(NET_A)))
     assert (bench.keys(), bench.sent()) == ([OWN.key, B], [])
+    bench.reconfigure(ipv4=channel(export_filter=rejecting(NET_B)))
+    assert bench.sent() == []
     bench.reconfigure(ipv4=channel(export_filter=REJECT_ALL))
     assert (bench.keys(), bench.sent()) == ([OWN.key, A, B], [(UPDATE, update(b"", b"", OWN.key))])
 
@@ -364,3 +367,14 @@ def test_the_record_of_a_route_has_a_metric_only_if_it_is_known() -> None:
     )
     assert snapshot.route_info(NET_A, route(source, next_hop=b"abcd"), selected=True).metric is None
     assert snapshot.route_info(NET_A, route(source), selected=True).metric == 0
+
+
+def test_no_peer_is_awaited_outside_a_recovery() -> None:
+    assert Bench().speaker.awaited_peers() == []
+
+
+def test_a_protocol_that_is_down_shows_only_its_last_error() -> None:
+    bench = Bench(ipv4=channel(import_limit=Limit(1))).establish()
+    bench.announce(A, B)
+    info = snapshot.protocols(bench.speaker, now=100)[-1]
+    assert (info.state, info.info) == ("down", "Automatic shutdown: Route limit exceeded")

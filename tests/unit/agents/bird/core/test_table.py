@@ -405,3 +405,11 @@ def test_only_unused_path_identifiers_are_forgotten(monkeypatch: pytest.MonkeyPa
     assert [channel.tx_path_id(path_id) for path_id in (5, 77, 6, 6)] == [1, 2, 3, 3]
     assert [channel.tx_path_id(path_id) for path_id in (8, 5, 77, 6, 8)] == [4, 1, 2, 5, 4]
     assert [channel.tx_path_id(path_id) for path_id in (9, 8)] == [6, 7]
+
+
+def test_an_import_filter_that_leaves_the_next_hop_alone_keeps_its_interface() -> None:
+    rib, link_local = Rib(Afi.IPV6), parse_address("fe80::9")
+    channel = rib.channel(import_filter=Filter((Set(Attr.MED, 5), Accept())))
+    hop = rib.resolver.entry(link_local, "eth1")
+    channel.announce([A], Path(channel, Attrs(next_hop=link_local), 0.0, hop=hop))
+    assert (rib.table.best(A).attrs.med, rib.table.best(A).hop) == (5, hop)

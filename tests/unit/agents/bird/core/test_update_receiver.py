@@ -200,3 +200,8 @@ def test_bogus_bad_and_excess_routes_count_as_received_and_invalid() -> None:
     assert session.ipv4.stats == Stats(
         imp_updates_received=6, imp_updates_invalid=5, imp_updates_accepted=1
     )
+
+
+def test_bad_attributes_withdraw_the_routes_of_every_path_identifier() -> None:
+    session, nlri = Session(add_path=((1, 3),)), words(1) + A + words(2) + B
+    assert (session.receive(GOOD, nlri), session.receive(BAD_MED, nlri)) == ([A, B], [])
