@@ -285,7 +285,9 @@ def _events(value: Any) -> list[UserEvent]:
         if not isinstance(group, dict):
             raise GossipMessageError("serf: Events has an item that is not a map")
         time = _TIME.read(group.get(b"LTime", 0))
-        of_time = group.get(b"Events") or ()
+        of_time = group.get(b"Events") or []
+        if not isinstance(of_time, list):
+            raise GossipMessageError("serf: the events of one time are not a list")
         events += [UserEvent(time, *read_fields(event, fields, "Events")) for event in of_time]
     return events
 

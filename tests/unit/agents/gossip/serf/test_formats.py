@@ -45,6 +45,7 @@ def test_absent_fields_and_the_free_places_of_serf_s_ring_are_empty() -> None:
         ({"LeftMembers": {"n2": 1}}, "is not a list of strings"),
         ({"LeftMembers": ["n2", 3]}, "is not a list of strings"),
         ({"Events": [1]}, "Events has an item that is not a map"),
+        ({"Events": [{"Events": 5}]}, "the events of one time are not a list"),
     ],
 )
 def test_an_invalid_state_is_rejected_with_the_reason(value, reason) -> None:
