@@ -121,7 +121,12 @@ def unpack(data: bytes, items: int = MAX_FIELDS) -> Any:
     try:
         return msgpack.unpackb(data, raw=True, max_array_len=items, max_map_len=items)
     except (ValueError, msgpack.UnpackException) as error:
-        raise GossipMessageError(f"not msgpack: {error or type(error).__name__}") from None
+        raise GossipMessageError(f"not msgpack: {describe_error(error)}") from None
+
+
+def describe_error(error: Exception) -> str:
+    """Return the message of an error of msgpack, or its type if it has none."""
+    return str(error) or type(error).__name__
 
 
 def pack(value: Any) -> bytes:

@@ -28,6 +28,7 @@ from podwire.agents.gossip.core.msgpack_fields import (
     MAX_FIELDS,
     address,
     choice,
+    describe_error,
     number,
     octets,
     pack,
@@ -174,7 +175,7 @@ class _Input:
             except msgpack.OutOfData:
                 yield from self._more()
             except (ValueError, msgpack.UnpackException) as error:
-                raise GossipMessageError(f"not msgpack: {error or type(error).__name__}") from None
+                raise GossipMessageError(f"not msgpack: {describe_error(error)}") from None
 
     def _more(self) -> Generator[None, None, None]:
         if self._is_complete:

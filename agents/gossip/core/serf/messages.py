@@ -17,6 +17,7 @@ from podwire.agents.gossip.core.msgpack_fields import (
     MAX_FIELDS,
     Field,
     address,
+    describe_error,
     number,
     octets,
     pack,
@@ -233,7 +234,7 @@ def _parse_relay(data: bytes) -> Relay:
         unpacker.feed(data)
         head = unpacker.unpack()
     except (ValueError, msgpack.UnpackException) as error:
-        raise GossipMessageError(f"serf: Relay: {error or type(error).__name__}") from None
+        raise GossipMessageError(f"serf: Relay: {describe_error(error)}") from None
     if not isinstance(head, dict):
         raise GossipMessageError("serf: Relay: expected a map")
     ip, port = read_fields(head.get(b"DestAddr"), _DESTINATION, "Relay")

@@ -25,6 +25,7 @@ from podwire.agents.gossip.core.events import (
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.membership import PORT as GOSSIP_PORT
 from podwire.agents.gossip.core.messages import MAX_META
+from podwire.agents.gossip.core.msgpack_fields import describe_error
 from podwire.agents.gossip.core.serf.messages import (
     KeyRequest,
     KeyResponse,
@@ -170,8 +171,7 @@ class RpcSession:
                     raise GossipMessageError(f"serf RPC: {value!r:.40} is not a map")
                 self._take(value, now)
         except (ValueError, msgpack.UnpackException) as error:
-            reason = error or type(error).__name__
-            raise GossipMessageError(f"serf RPC: not msgpack: {reason}") from None
+            raise GossipMessageError(f"serf RPC: not msgpack: {describe_error(error)}") from None
 
     def data_to_send(self) -> bytes:
         """What to send now."""

@@ -112,3 +112,9 @@ def test_a_keyring_needs_a_key_and_can_seal_an_empty_message() -> None:
         KeyRing([], bytes)
     keys = KeyRing([bytes(16)], bytes)
     assert keys.open(keys.seal(b"", b""), b"") == b""
+
+
+def test_invalid_msgpack_is_rejected_with_a_reason_even_if_the_library_gives_none() -> None:
+    for parse in (parse_packet, StreamReader().receive_data):
+        with pytest.raises(GossipMessageError, match=r"^not msgpack: \w"):
+            parse(b"\2\xc1")

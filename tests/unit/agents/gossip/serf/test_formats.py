@@ -62,7 +62,7 @@ def test_a_relayed_message_follows_the_map_of_its_destination() -> None:
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", pack([]), pack({})])
 def test_an_invalid_relay_header_is_rejected(data) -> None:
-    with pytest.raises(GossipMessageError, match="Relay"):
+    with pytest.raises(GossipMessageError, match=r"Relay: \w"):
         parse_serf(RELAY + data)
 
 
