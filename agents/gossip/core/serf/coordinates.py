@@ -39,6 +39,11 @@ class Coordinate(NamedTuple):
     adjustment: float = 0.0
     height: float = MIN_HEIGHT
 
+    @property
+    def is_finite(self) -> bool:
+        """True unless one of its numbers is infinite or NaN."""
+        return all(map(math.isfinite, (*self.vector, self.error, self.adjustment, self.height)))
+
     def distance(self, other: Coordinate) -> float:
         """The estimated round-trip time."""
         raw = self.raw_distance(other)
@@ -84,10 +89,14 @@ class Coordinate(NamedTuple):
 
 
 class CoordinateClient:
-    """Finds the own coordinate from round trips to other members."""
+    """Finds the own coordinate from round trips to other members.
+
+    ``resets`` counts how often it has started again at the origin, because the numbers overflowed.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         self.own = Coordinate()
+        self.resets = 0
         self._rng = rng
         self._round_trips: dict[str, deque[float]] = {}
         self._differences: deque[float] = deque([0.0] * ADJUSTMENTS, ADJUSTMENTS)
@@ -107,6 +116,11 @@ class CoordinateClient:
         self._differences.append(time_s - own.raw_distance(other))
         own = own._replace(adjustment=sum(self._differences) / (2 * ADJUSTMENTS))
         self.own = self._draw_to_origin(own)
+        if not self.own.is_finite:
+            # The other member's coordinate was absurdly far away.
+            self.own = Coordinate()
+            self._differences.extend([0.0] * ADJUSTMENTS)
+            self.resets += 1
 
     def _move(self, own: Coordinate, other: Coordinate, time_s: float) -> Coordinate:
         distance = own.distance(other)
@@ -129,8 +143,9 @@ class CoordinateClient:
         return own._replace(vector=vector, height=height)
 
     def _draw_to_origin(self, own: Coordinate) -> Coordinate:
-        distance = own.distance(Coordinate())
-        return self._push(own, Coordinate(), -((distance / GRAVITY) ** 2))
+        ratio = own.distance(Coordinate()) / GRAVITY
+        # A product that overflows is infinite, whereas a power raises OverflowError.
+        return self._push(own, Coordinate(), -ratio * ratio)
 
     def _random_unit(self) -> list[float]:
         vector = [self._rng.random() - 0.5 for _ in range(DIMENSIONS)]

@@ -85,7 +85,7 @@ class SerfMember(Membership):
             "intent_queue": len(self._updates),
             "event_queue": len(self._user_updates),
             "query_queue": 0,
-            "coordinate_resets": 0,
+            "coordinate_resets": self._coordinates.resets,
         }
 
     def status(self, record: MemberRecord) -> str:

@@ -231,3 +231,12 @@ def test_an_ack_without_a_valid_coordinate_changes_nothing() -> None:
     member.ping_acked("n2", 0.1, b"c")
     assert events_of(member) == [MessageRejected(0, 0, "n2: coordinate: version b'c' is unknown")]
     assert (member.coordinate("n1"), member.coordinate("n2")) == (Coordinate(), None)
+
+
+@pytest.mark.parametrize("far", [1e200, 1e308])
+def test_a_coordinate_that_overflows_starts_again_at_the_origin(far) -> None:
+    member = serf()
+    member.ping_acked("n2", 0.1, Coordinate((far,) * 8).emit())
+    assert (member.coordinate("n1"), member.counters()["coordinate_resets"]) == (Coordinate(), 1)
+    member.ping_acked("n3", 0.1, Coordinate().emit())
+    assert 0 < member.coordinate("n1").adjustment < 0.1
