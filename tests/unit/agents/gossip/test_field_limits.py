@@ -111,7 +111,11 @@ def test_a_keyring_needs_a_key_and_can_seal_an_empty_message() -> None:
     with pytest.raises(UsageError, match="at least one key"):
         KeyRing([], bytes)
     keys = KeyRing([bytes(16)], bytes)
-    assert keys.open(keys.seal(b"", b""), b"") == b""
+    sealed = keys.seal(b"", b"")
+    assert keys.open(sealed, b"") == b""
+    for data in (sealed[:-1], b"\2" + sealed[1:]):
+        with pytest.raises(GossipMessageError, match="the message is not encrypted"):
+            keys.open(data, b"")
 
 
 def test_invalid_msgpack_is_rejected_with_a_reason_even_if_the_library_gives_none() -> None:

@@ -386,3 +386,11 @@ def test_a_clock_that_jumps_back_is_reported_but_does_not_affect_the_health() ->
     member = planned()
     member.note_time(-2.0)
     assert (events_of(member), member.health) == ([TimeMissed(-2.0)], 0)
+
+
+def test_members_that_have_long_been_gone_no_longer_raise_the_transmit_limit() -> None:
+    member = planned(10, settings=NO_PROBES)
+    deliver(member, Dead(1, "n2", "n2"))
+    assert len(run(member, 50.0)) == 8
+    deliver(member, alive(record(3, incarnation=2)), now=50.0)
+    assert len(run(member, 60.0)) == 4

@@ -207,7 +207,7 @@ def test_an_extra_probe_asks_others_sooner_and_affects_neither_schedule_nor_heal
     probing.prober.probe("n3", 0.0)
     assert (drain(probing.sent), probing.prober.get_timer()) == ([(3, ping(1, 3))], 0.1)
     assert probing.at(0.1) == [(2, request(1, 3)), (3, ping(1, 3))]
-    assert probing.at(1.0) == []
+    assert (probing.prober.get_timer(), probing.at(1.0)) == (1.0, [])
     assert (probing.table.get("n3").state, probing.links.hints) == (SUSPECT, [])
 
     probing.prober.probe("n2", 2.0)

@@ -6,7 +6,17 @@ from typing import NamedTuple
 
 import pytest
 
-from podwire.agents.weave.core.gob import INT, UINT, Decoder, GobError, Map, Slice, Struct, encode
+from podwire.agents.weave.core.gob import (
+    INT,
+    UINT,
+    Decoder,
+    GobError,
+    Map,
+    Slice,
+    Struct,
+    encode,
+    unsigned,
+)
 from podwire.agents.weave.core.gob import cursor as cursor_module
 from podwire.agents.weave.core.gob.cursor import Cursor, push_int, push_uint
 from podwire.agents.weave.core.gob.definitions import (
@@ -146,3 +156,9 @@ def test_a_mismatch_names_both_types(kind, number, reason) -> None:
 def test_a_message_must_have_exactly_its_declared_content(data, reason) -> None:
     with pytest.raises(GobError, match=f"^gob: {reason}$"):
         Decoder(data).read(INT)
+
+
+def test_an_unsigned_type_takes_exactly_the_numbers_of_its_bits() -> None:
+    assert Decoder(encode((UINT, 255))).read(unsigned(8)) == 255
+    with pytest.raises(GobError, match="256 has more than 8 bits"):
+        Decoder(encode((UINT, 256))).read(unsigned(8))

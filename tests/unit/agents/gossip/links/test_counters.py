@@ -33,3 +33,11 @@ def test_a_recreated_entry_continues_the_count() -> None:
     counters = CorrectedCounters()
     counters.update(Reading((8, 8), {1: (8, 8)}), NODES, now=0)
     assert counters.update(Reading((10, 9), {1: (2, 1)}), NODES, now=1) == {1: (10, 9)}
+
+
+def test_either_counter_that_falls_means_that_both_have_restarted() -> None:
+    for restarted in ((2, 7), (7, 2)):
+        counters = CorrectedCounters()
+        counters.update(Reading((5, 5), {1: (5, 5)}), [1], 0.0)
+        totals = (5 + restarted[0], 5 + restarted[1])
+        assert counters.update(Reading(totals, {1: restarted}), [1], 1.0) == {1: totals}

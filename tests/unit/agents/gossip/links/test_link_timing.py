@@ -87,11 +87,11 @@ def test_a_measurement_retries_without_waiting_for_the_round_trip() -> None:
 
 @pytest.mark.parametrize(("gap", "retries"), [(1, 14), (3, 22), (30, 100)])
 def test_a_link_that_has_lost_pings_may_be_silent_for_longer(gap, retries) -> None:
-    link = new_link()
+    link = Link(Route(2), LinkPolicy(timeout_s=3.25))
     now = play(link, "+" + "-" * gap + "+")
     link.check(now, sparingly=True)
     times, verdict_at = unanswered_pings(link)
-    assert (times[1] - now, verdict_at - now) == (1, 6.5 + retries)
+    assert (times[1] - now, verdict_at - now) == (0.5, 3.25 + 0.5 * retries)
 
 
 def test_a_missing_answer_counts_as_lost_only_after_the_timeout() -> None:
@@ -231,3 +231,29 @@ def test_a_false_alarm_is_allowed_for_during_two_minutes_up_to_one_second() -> N
     assert round_trip.allowance_s == 1
     round_trip.add(131.0, 131.0)
     assert round_trip.allowance_s == 0
+
+
+@pytest.mark.parametrize(
+    ("ping", "delay_s", "state", "allowance_s"),
+    [(0, 6.6, UP, 1), (0, 6.5, DOWN, 1), (1, 6.6, DOWN, 0)],
+)
+def test_a_link_is_up_with_one_ack_only_if_its_first_ping_was_delayed_beyond_the_timeout(
+    ping, delay_s, state, allowance_s
+) -> None:
+    link = new_link()
+    pings = [link.sent(10.0), link.sent(11.0)]
+    link.wants_ping(16.5)
+    link.answered(pings[ping], pings[ping].at + delay_s)
+    link.round_trip.seconds = 0
+    assert (link.state, link.round_trip.allowance_s) == (state, allowance_s)
+
+
+def test_a_link_that_is_down_counts_the_late_acks_of_its_recent_pings() -> None:
+    link = new_link()
+    link.sent(0.0)
+    link.assume_down()
+    pings = [link.sent(now) for now in (100.0, 101.0, 102.0)]
+    for ping in pings:
+        assert link.state is DOWN
+        link.answered(ping, 103.0)
+    assert link.state is UP

@@ -396,3 +396,18 @@ def test_a_suspect_behind_a_slow_link_gets_ten_more_seconds() -> None:
     own.learn(3, slow=[1, 2])
     own.receive(Suspect(2, "n3", "n2"), Suspect(1, "n2", "n3"))
     assert [own.member.suspicion(name).until for name in ("n2", "n3")] == [4, 14]
+
+
+@pytest.mark.parametrize(
+    ("stall_s", "down", "extra_s"), [(0.2, [3], 10), (0.15, [3], 0), (0.2, [], 0)]
+)
+def test_after_a_stall_all_suspects_get_more_time_while_a_link_is_broken(
+    stall_s, down, extra_s
+) -> None:
+    own = Node(3)
+    own.now = own.member.get_timer() + stall_s
+    own.learn(2, down=down)
+    own.receive(Suspect(1, "n3", "n2"))
+    own.run(0.01)
+    suspicion = own.member.suspicion("n3")
+    assert suspicion.until - suspicion.since == pytest.approx(4 + extra_s)

@@ -187,3 +187,9 @@ def test_only_an_aligned_power_of_two_is_written_as_a_prefix() -> None:
         "0.0.0.16-0.0.0.15",
         "0.0.0.0-0.0.0.0",
     ]
+
+
+def test_both_parts_of_a_range_that_wraps_around_have_a_donor() -> None:
+    ring = ring_of((20, 1, 0, 8), (28, 2, 0, 8))
+    wanted = [AddressRange(16, 17), AddressRange(31, 32), AddressRange(20, 28)]
+    assert [ring.donors(part, random.Random(0)) for part in wanted] == [[2], [2], []]

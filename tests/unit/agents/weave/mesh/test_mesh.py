@@ -461,3 +461,23 @@ def test_the_name_of_a_channel_has_at_most_255_characters() -> None:
     assert channels.get("c" * 255) is channels.get("c" * 255)
     with pytest.raises(MeshError, match="a name of 256 characters"):
         channels.get("c" * 256)
+
+
+def test_each_input_sets_the_time_of_the_mesh() -> None:
+    mesh = new_mesh()
+    connection = mesh.accept("10.0.0.2:40000", now=1.0)
+    times = [mesh.now]
+    connection.receive_data(b"w", now=2.0)
+    times.append(mesh.now)
+    connection.failed("reset", now=3.0)
+    assert [*times, mesh.now] == [1, 2, 3]
+    assert connection.data_to_send() == b""
+
+
+def test_an_attempt_that_has_opened_survives_an_inbound_connection_of_its_peer() -> None:
+    mesh = new_mesh()
+    mesh.connect(["10.0.0.2"], now=0.0)
+    [(attempt,)] = events_of(mesh)
+    attempt.opened(now=0.0)
+    Neighbour(mesh, peer(2))
+    assert not attempt.is_closed
