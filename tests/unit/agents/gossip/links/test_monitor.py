@@ -496,3 +496,22 @@ def test_each_link_is_reported_with_its_worst_problem() -> None:
     advertiser.update(0.0)
     expected = report(down=[2], no_tunnel=[3], lossy=[4], no_forwarding=[5], slow=[4])
     assert advertiser.report == expected
+
+
+def test_a_survey_is_a_change_only_when_it_ends() -> None:
+    near = Neighborhood()
+    near.degrade(2)
+    near.take_changes()
+    near.run(0.5)
+    assert not near.take_changes()
+
+
+def test_a_report_omits_a_tunnel_whose_node_has_failed() -> None:
+    near = Neighborhood()
+    near.blocked.add(Route(2, via=2, family=4))
+    near.tunnels.neighbor_is_silent(2, 4, 0.0)
+    near.run(2)
+    advertiser = advertiser_of(near)
+    assert (advertiser.update(2.0), advertiser.report) == (True, report(no_tunnel=[2]))
+    near.update(node(2, DEAD))
+    assert (advertiser.update(3.0), advertiser.report) == (True, report())

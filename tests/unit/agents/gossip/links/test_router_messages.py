@@ -411,3 +411,14 @@ def test_after_a_stall_all_suspects_get_more_time_while_a_link_is_broken(
     own.run(0.01)
     suspicion = own.member.suspicion("n3")
     assert suspicion.until - suspicion.since == pytest.approx(4 + extra_s)
+
+
+def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
+    own = Node()
+    own.learn(2, down=[3])
+    own.learn(3, lossy=[1])
+    own.learn(2)
+    own.run(0.1)
+    assert own.member.next_hops == {"n3": "n2"}
+    own.learn(3)
+    assert own.member.next_hops == {}

@@ -379,3 +379,9 @@ def test_only_the_latest_merged_rings_are_recognized() -> None:
     for number in range(MAX_KNOWN_RINGS + 1):
         payloads.ring_merged(b"%d" % number)
     assert (payloads.knows_ring(b"0"), payloads.knows_ring(b"1")) == (False, True)
+
+
+def test_a_claim_also_starts_the_vote() -> None:
+    node = Node(quorum=1)
+    node.claim("a", 20)
+    assert (node.answers, node.held()) == (["ok"], {"a": [20]})

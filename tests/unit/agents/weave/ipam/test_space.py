@@ -35,7 +35,7 @@ def donation(free: set[int]) -> AddressRange | None:
     return AddressRange(start + kept, start + size)
 
 
-def test_a_space_behaves_like_the_sets_of_its_own_and_its_used_addresses() -> None:
+def test_a_space_behaves_like_the_sets_of_owned_and_used_addresses() -> None:
     rng, space = random.Random(0), Space()
     own: set[int] = set()
     used: set[int] = set()

@@ -176,7 +176,7 @@ def test_the_proposer_decides_once_for_the_promises_that_arrive_together() -> No
     assert owner.settle() == [(1, 2, 3)]
 
 
-def test_a_ring_that_arrives_meanwhile_ends_the_vote() -> None:
+def test_a_ring_that_arrives_before_the_decision_ends_the_vote() -> None:
     owner = Owner()
     owner.first.want()
     owner.learn([2], promised(proposal(1, 1)))

@@ -244,3 +244,14 @@ def test_relays_wait_while_many_peers_start_together(expected, at) -> None:
     sent = mesh.sent_until(40)
     mesh.expected = 0
     assert sent + mesh.sent_until(99) == [(at, "random neighbours", {30})]
+
+
+def test_a_complete_dense_mesh_relays_and_a_small_one_announces_without_waiting() -> None:
+    dense = complete(30)
+    dense.announcer.established()
+    dense.learn(peer(99))
+    assert (100.1, "random neighbours", {99}) in dense.sent_until(101)
+    small = Mesh(8)
+    small.connect(2)
+    small.change()
+    assert small.sent_until(0)[1:] == [(0, 2, {1, 2})]

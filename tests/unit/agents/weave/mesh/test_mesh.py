@@ -481,3 +481,10 @@ def test_an_attempt_that_has_opened_survives_an_inbound_connection_of_its_peer()
     attempt.opened(now=0.0)
     Neighbour(mesh, peer(2))
     assert not attempt.is_closed
+
+
+def test_a_channel_without_a_receiver_is_relayed_under_its_name() -> None:
+    _, _, _, (two, three) = star(3)
+    message = Gossip("other", 2, b"a")
+    two.send(message.emit(Tag.BROADCAST))
+    assert three.gossip("other") == [(Tag.BROADCAST, message)]

@@ -63,6 +63,13 @@ def test_each_direction_and_protocol_has_separate_nonces(by_opener, is_tcp, firs
     assert SecretBox(bytes(32)).decrypt(sealed, bytes([first, *bytes(22), 7])) == b"data"
 
 
+def test_another_protocol_is_rejected_with_its_first_wrong_octet() -> None:
+    _, acceptor = ends(None)
+    assert acceptor.receive_data(b"we") == []
+    with pytest.raises(MeshError, match="remote protocol header not recognised: b'web'"):
+        acceptor.receive_data(b"b")
+
+
 def test_a_peer_that_also_speaks_later_versions_is_accepted() -> None:
     _, acceptor = ends(None)
     acceptor.receive_data(b"weave\2\3")
