@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.kubelet.core.status import build_status, own_status
+from podwire.agents.kubelet.core.status import build_status, closed_readiness_gates, own_status
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import resource_version
@@ -95,6 +95,8 @@ class StatusSender:
         The node lifecycle controller does that: it sets Ready=False on the pods of a node that does
         not renew its lease.
         """
+        if closed_readiness_gates(pod) != closed_readiness_gates(self.pod):
+            self.due.set()
         self.pod = pod
         if resource_version(pod.obj) <= self._stored_version or self._sent is None:
             return
@@ -128,10 +130,14 @@ class StatusSender:
         except ApiError as error:
             if error.is_not_found:
                 return
-            self._node.role.log.warning("status of pod %s: %s", self.pod.key, error)
+            if not (error.is_conflict and self._follows_readiness_gates()):
+                self._node.role.log.warning("status of pod %s: %s", self.pod.key, error)
             await self._later()
         except ApiUnreachableError:
             await self._later()
+
+    def _follows_readiness_gates(self) -> bool:
+        return bool(self.pod.obj["spec"].get("readinessGates")) and not self._record.terminating
 
     async def _later(self) -> None:
         await asyncio.sleep(API_RETRY_S)
@@ -149,7 +155,12 @@ class StatusSender:
             return
         pod = self.pod
         # With the uid, the write fails for a later pod with the same name.
-        body = {"metadata": {"uid": pod.uid}, "status": status}
+        metadata = {"uid": pod.uid}
+        if self._follows_readiness_gates():
+            # The write replaces all conditions, so it must fail if a gate has just changed.
+            version = max(resource_version(pod.obj), self._stored_version)
+            metadata["resourceVersion"] = str(version)
+        body = {"metadata": metadata, "status": status}
         monotonic = self._node.role.clock.monotonic
         began_s = monotonic()
         stored = await self._node.client.patch(

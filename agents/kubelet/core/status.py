@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.record import State
+from podwire.emulator.kube.apimachinery.objects import condition_of, items
 from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 from podwire.emulator.kube.client.meta import format_time
 
@@ -123,6 +124,23 @@ def qos_class(pod: PodSpec) -> str:
     return pod_qos_class(pod.obj["spec"])
 
 
+def closed_readiness_gates(pod: PodSpec) -> list[str]:
+    """Return upstream's message for each readiness gate whose condition is not True."""
+    messages = []
+    for gate in items(pod.obj, "spec", "readinessGates"):
+        name = gate["conditionType"]
+        condition = condition_of(pod.obj, name)
+        if condition is None:
+            messages.append(
+                f'corresponding condition of pod readiness gate "{name}" does not exist.'
+            )
+        elif (status := condition.get("status", "")) != "True":
+            messages.append(
+                f'the status of pod readiness gate "{name}" is not "True", but {status}'
+            )
+    return messages
+
+
 def _conditions(
     pod: PodSpec, record: PodRecord, phase: str, config: KubeletConfig, now: float
 ) -> list[Object]:
@@ -142,16 +160,18 @@ def _conditions(
         wanted.append(("Initialized", True, "PodCompleted", ""))
     else:
         wanted.append(("Initialized", not not_init, *_init_text(not_init)))
-    ready = (
-        (False, "PodCompleted", "")
-        if phase == "Succeeded"
-        else (False, "PodFailed", "")
-        if phase == "Failed"
-        else (not not_ready, *_ready_text(not_ready))
-    )
-    wanted.append(("Ready", *ready))
+    if phase == "Succeeded":
+        containers_ready = (False, "PodCompleted", "")
+    elif phase == "Failed":
+        containers_ready = (False, "PodFailed", "")
+    else:
+        containers_ready = (not not_ready, *_ready_text(not_ready))
+    if containers_ready[0] and (closed := closed_readiness_gates(pod)):
+        wanted.append(("Ready", False, "ReadinessGatesNotReady", ", ".join(closed)))
+    else:
+        wanted.append(("Ready", *containers_ready))
     if config.behavior.has_full_pod_status:
-        wanted.append(("ContainersReady", *ready))
+        wanted.append(("ContainersReady", *containers_ready))
     wanted.append(("PodScheduled", True, "", ""))
     known = {each["type"]: each for each in (pod.obj.get("status") or {}).get("conditions") or ()}
     mine = []

@@ -256,3 +256,23 @@ def test_other_resources_than_cpu_and_memory_leave_a_pod_best_effort() -> None:
     storage = {"ephemeral-storage": "1Gi"}
     pod = pod_spec(containers=[container(resources={"requests": storage, "limits": storage})])
     assert qos_class(pod) == "BestEffort"
+
+
+def test_a_pod_is_ready_only_if_its_containers_and_all_its_readiness_gates_are() -> None:
+    def ready_conditions(app: ContainerRecord, **gates: str) -> list[dict[str, Any]]:
+        return status_of(
+            pod_record(app),
+            readinessGates=[{"conditionType": "a"}, {"conditionType": "b"}],
+            status={"conditions": [condition(name, value) for name, value in gates.items()]},
+        )["conditions"][2:4]
+
+    containers_ready = condition("ContainersReady")
+    assert ready_conditions(running(), a="True", b="True") == [condition("Ready"), containers_ready]
+    message = (
+        'the status of pod readiness gate "a" is not "True", but False, '
+        'corresponding condition of pod readiness gate "b" does not exist.'
+    )
+    closed = condition("Ready", "False", reason="ReadinessGatesNotReady", message=message)
+    assert ready_conditions(running(), a="False") == [closed, containers_ready]
+    unready, _ = ready_conditions(running(ready=False), a="False")
+    assert unready["reason"] == "ContainersNotReady"
