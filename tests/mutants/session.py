@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 CPU_FACTOR = 3
 CPU_MARGIN_SECONDS = 3
 MEMORY_LIMIT_BYTES = 4 << 30
+# For a mutant that blocks, each test gets this multiple of its normal duration, plus the margin.
+WALL_FACTOR = 5
+WALL_MARGIN_SECONDS = 20
 PROGRESS_SECONDS = 60
 
 # The exit codes of a fork.
@@ -57,6 +60,7 @@ class MutationSession:
         self._directory = directory
         self._items: dict[str, pytest.Item] = {}
         self._cpu_seconds: dict[str, float] = {}
+        self._wall_seconds: dict[str, float] = {}
         self._tests_by_line: dict[str, dict[str, list[str]]] = {}
         self._functions: dict[tuple[str, str, int], list[FunctionType]] = defaultdict(list)
         self._recorder: coverage.Coverage | None = None
@@ -100,6 +104,7 @@ class MutationSession:
             raise pytest.UsageError(f"a test fails without any mutant: {result}")
         baseline = json.loads(result)
         self._cpu_seconds = baseline["cpu_seconds"]
+        self._wall_seconds = baseline["wall_seconds"]
         self._tests_by_line = baseline["tests_by_line"]
         # Otherwise, each fork would repeat the imports inside functions.
         for name in baseline["modules"]:
@@ -118,6 +123,7 @@ class MutationSession:
         data = self._recorder.get_data()
         baseline = {
             "cpu_seconds": self._cpu_seconds,
+            "wall_seconds": self._wall_seconds,
             "tests_by_line": {
                 path: data.contexts_by_lineno(os.path.realpath(path)) for path in paths
             },
@@ -194,6 +200,9 @@ class MutationSession:
         seconds = math.ceil(CPU_FACTOR * self._cost(tests) + CPU_MARGIN_SECONDS)
         resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds))
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
+        for test in tests:
+            limit = WALL_FACTOR * self._wall_seconds[test] + WALL_MARGIN_SECONDS
+            self._items[test].own_markers.insert(0, pytest.mark.timeout(limit).mark)
         self._run(tests)
 
     def _check_alone(self, tests: set[str]) -> None:
@@ -209,9 +218,10 @@ class MutationSession:
             self._current_test = item.nodeid
             if self._recorder:
                 self._recorder.switch_context(item.nodeid)
-            began = time.process_time()
+            cpu_before, wall_before = time.process_time(), time.monotonic()
             item.ihook.pytest_runtest_protocol(item=item, nextitem=next_item)
-            self._cpu_seconds[item.nodeid] = time.process_time() - began
+            self._cpu_seconds[item.nodeid] = time.process_time() - cpu_before
+            self._wall_seconds[item.nodeid] = time.monotonic() - wall_before
 
     def _fork(self, work: Callable[..., None], *arguments: object) -> int:
         sys.stdout.flush()
