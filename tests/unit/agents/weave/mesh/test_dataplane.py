@@ -7,7 +7,13 @@ import pytest
 from podwire.agents.weave.core.mesh import oversize, switch
 from podwire.agents.weave.core.mesh.dataplane import DataPlane
 from podwire.agents.weave.core.mesh.routes import Routes
-from podwire.agents.weave.core.mesh.sleeve import ESTABLISHED, SIZE_ARRIVES, WINDOW, SleeveLink
+from podwire.agents.weave.core.mesh.sleeve import (
+    ESTABLISHED,
+    SIZE_ARRIVES,
+    WINDOW,
+    SleeveLink,
+    _Window,
+)
 from podwire.emulator.net.stack.timers import Timers
 from podwire.emulator.net.wire import ipv4
 from podwire.emulator.net.wire.sleeve import MeshFrame, parse_frames
@@ -260,3 +266,9 @@ def test_in_a_dense_mesh_only_probes_of_the_full_size_wait_longer() -> None:
     node.links[2].receive_reply(ESTABLISHED, b"")
     times = [time for time, _ in node.probes(19.02)]
     assert times == [5, 7, 9, 11, 13, 15, 17, 19, 19.01]
+
+
+def test_a_replay_of_any_age_is_rejected_without_a_mask_of_that_size() -> None:
+    window = _Window()
+    assert window.take(1 << 62)
+    assert not window.take(0)
