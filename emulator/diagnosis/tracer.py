@@ -26,7 +26,7 @@ from podwire.emulator.diagnosis.core.policies.ineffective import policy_notes
 from podwire.emulator.diagnosis.core.routing.sandboxes import unconnected_pods
 from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
-from podwire.emulator.diagnosis.core.suspects import suspects, way_of
+from podwire.emulator.diagnosis.core.suspects import suspects, unanswered_path
 from podwire.emulator.diagnosis.daemons import with_dns_reviews, with_reasons
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.diagnosis.lasting_findings import underlying
@@ -195,7 +195,9 @@ async def _cause(
     )
     if finding is None:
         return None
-    return await underlying(finding, way_of(deciding, evidence), evidence, status, transport)
+    return await underlying(
+        finding, unanswered_path(deciding, evidence), evidence, status, transport
+    )
 
 
 async def _notes(

@@ -56,7 +56,7 @@ def _pods_behind_target(attempt: Attempt, evidence: Evidence) -> Iterator[Object
             yield from selected_pods(service, evidence)
 
 
-def way_of(attempt: Attempt, evidence: Evidence) -> set[str]:
+def unanswered_path(attempt: Attempt, evidence: Evidence) -> set[str]:
     """Return the machines and pods that an attempt passed or was sent to, if it got no response."""
     if not _lacks_response(attempt):
         return set()

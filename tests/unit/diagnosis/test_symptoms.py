@@ -8,7 +8,7 @@ import pytest
 
 from podwire import Depth, Finding, Subject
 from podwire.emulator.diagnosis.core.attempt import Lookup
-from podwire.emulator.diagnosis.core.suspects import suspects, way_of
+from podwire.emulator.diagnosis.core.suspects import suspects, unanswered_path
 from podwire.emulator.diagnosis.core.symptoms import describe
 from tests.support.diagnosis.bare_attempts import CLIENT, SERVER_IP, attempt, exchange, step
 from tests.support.diagnosis.evidence import cluster, node, node_ip, pod, service, session
@@ -99,13 +99,15 @@ def test_an_unanswered_attempt_involves_the_machines_and_pods_that_it_met_or_sou
     pods = [pod("client", ip=CLIENT.ip), pod("web", node="node-1", ip=SERVER_IP)]
     evidence = cluster(objects=pods)
     hops = [step("node-0", next_hop=ip) for ip in ("", node_ip("node-2"), SERVER_IP, "8.8.8.8")]
-    assert way_of(attempt(OK, exchange(*hops)), evidence) == {
+    assert unanswered_path(attempt(OK, exchange(*hops)), evidence) == {
         *("node-0", "node-1", "node-2"),
         *("client", "web"),
     }
-    assert way_of(attempt(lookup=Lookup("web", "dns", error="timeout")), evidence) == {"client"}
+    assert unanswered_path(attempt(lookup=Lookup("web", "dns", error="timeout")), evidence) == {
+        "client"
+    }
     for answered in (
         attempt(OK, exchange(http_status=503), exchange(tls_reason="X")),
         attempt(lookup=Lookup("web", "dns", error="NXDOMAIN")),
     ):
-        assert way_of(answered, evidence) == set()
+        assert unanswered_path(answered, evidence) == set()
