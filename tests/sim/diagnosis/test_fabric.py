@@ -141,6 +141,23 @@ def test_static_routes(tmp_path: Path) -> None:
     run(tmp_path, check, **STATIC)
 
 
+def test_the_routes_of_one_remedy_are_not_blamed_for_the_missing_route_back(tmp_path: Path) -> None:
+    """Routers with BGP need static routes too, to the networks behind a router without it."""
+
+    async def check(cluster: Cluster) -> None:
+        await repair(cluster, (await cluster.diagnose())[0])
+        for source, target in (("node-0", "node-1"), ("node-1", "node-0")):
+            trace = await cluster.trace(source, target)
+            assert "has no route to" in trace.cause
+        await repair(cluster, (await cluster.diagnose())[0])
+        assert (await cluster.trace("node-0", "node-1")).delivered
+        assert await cluster.diagnose() == []
+
+    routers = ["r1", "r2", {"name": "r3", "bgp": False}]
+    links = [["node-0", "r1"], ["node-1", "r3"], ["r1", "r2"], ["r2", "r3"]]
+    run(tmp_path, check, routers=routers, links=links)
+
+
 @pytest.mark.parametrize("network", ["weave", "gossip"])
 def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
     async def check(cluster: Cluster) -> None:

@@ -9,8 +9,8 @@ highest one is the cause.  For a packet that node-0 drops with the reason "not_f
     node-0: a device of another pod is down    POSSIBLE: routes may have gone with it
     node-1: net.ipv4.ip_default_ttl is 5       NONE
 
-A deviation that is only POSSIBLE yields to a fault that the daemons report, and to a user's
-iptables rule.  Of equal ones, the one nearest to the loss wins.
+A deviation that is only POSSIBLE yields to a fault that the daemons report, to a missing static
+route, and to a user's iptables rule.  Of equal ones, the one nearest to the loss wins.
 """
 
 from __future__ import annotations
@@ -96,13 +96,24 @@ def _cause(loss: Loss, evidence: Evidence) -> Finding | None:
         return None
     suspect = max(_suspects(loss, evidence), key=lambda suspect: suspect.guilt, default=None)
     if suspect is None or suspect.guilt < _Guilt.LIKELY:
-        if loss.has_obstacle:
+        if loss.has_obstacle or _lacks_static_route(loss):
             return None
         if diverted := foreign_rules.diverting(loss, evidence):
             return diverted
     if suspect is None:
         return None
     return _finding(loss, suspect.place, suspect.deviation, evidence)
+
+
+def _lacks_static_route(loss: Loss) -> bool:
+    """Return whether the packet ended at a router without BGP that has no route for it."""
+    return loss.reason == "no_route" and _is_static_router(loss.place, loss.evidence)
+
+
+def _is_static_router(place: NetworkNamespace, evidence: Evidence) -> bool:
+    """Return whether a namespace is that of a router which the user configures with routes."""
+    machine = evidence.topology.by_name.get(place.node)
+    return machine is not None and machine.kind == "router" and not machine.speaks_bgp
 
 
 def _suspects(loss: Loss, evidence: Evidence) -> Iterator[_Suspect]:
@@ -225,9 +236,8 @@ def _rate_routing(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _
 
 def _is_stray(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> bool:
     """Return whether a route that no daemon wants can be a fault by itself."""
-    machine = evidence.topology.by_name.get(place.node)
-    if machine and machine.kind == "router" and not machine.speaks_bgp:
-        return False  # such a router is configured with static routes
+    if _is_static_router(place, evidence):
+        return False
     # Another table has an effect only through an ip rule, which is then the fault.
     return route.get("table") in ("main", "local")
 
