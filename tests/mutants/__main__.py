@@ -18,10 +18,16 @@ from tests.mutants.session import MutationSession
 
 
 def _folds(text: str) -> set[int]:
-    folds = {int(fold) for fold in text.split(",")}
-    if not folds <= set(range(FOLDS)):
-        raise argparse.ArgumentTypeError(f"the folds are 0 to {FOLDS - 1}")
-    return folds
+    folds = set(text.split(","))
+    if not folds <= set(map(str, range(FOLDS))):
+        raise argparse.ArgumentTypeError(f"expected numbers from 0 to {FOLDS - 1}, got {text!r}")
+    return set(map(int, folds))
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"expected a number above 0, got {text!r}")
+    return int(text)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -32,10 +38,10 @@ def _parser() -> argparse.ArgumentParser:
         help=f"directories, files, or some of: {', '.join(scope.CORES)} (default: all of those)",
     )
     parser.add_argument("--since", metavar="COMMIT", help="mutate the lines changed since then")
-    parser.add_argument("--sample", type=int, help="the number of mutants in each package")
+    parser.add_argument("--sample", type=_count, help="the number of mutants in each package")
     parser.add_argument("--seed", type=int, default=0, help="the seed of the sample")
     parser.add_argument("--folds", type=_folds, default=range(FOLDS), help="for example, 1,2,3")
-    parser.add_argument("--jobs", type=int, default=1, help="the mutants that run concurrently")
+    parser.add_argument("--jobs", type=_count, default=1, help="the mutants that run concurrently")
     parser.add_argument("--summary", action="store_true", help="do not list the survivors")
     parser.add_argument("--tests", nargs="+", help="default: the gate's tests of the packages")
     return parser

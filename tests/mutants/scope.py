@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import glob
+import os
 import random
 import re
 import subprocess
@@ -17,7 +19,7 @@ SOURCE = ("emulator", "agents", "etcd")
 # The gate's tests that run in one process.
 TIERS = ("tests/unit", "tests/property")
 
-# The pure cores whose catch rate CONTRIBUTING.md states.
+# The pure cores, by the names under which docs/benchmarks.md lists their catch rates.
 CORES = {
     "gossip": ["agents/gossip/core"],
     "weave": ["agents/weave/core"],
@@ -48,10 +50,15 @@ def package_mutants(package: str) -> list[Mutant]:
     """Return the mutants of a directory, a file, or one of the ``CORES``."""
     files = []
     for pattern in CORES.get(package, [package]):
-        for path in Path().glob(pattern):
+        for match in glob.glob(pattern):
+            path = Path(os.path.relpath(os.path.realpath(match)))
             files += path.rglob("*.py") if path.is_dir() else [path]
+    files = [file for file in files if file.suffix == ".py" and file.parts[0] in SOURCE]
     if not files:
-        raise ScopeError(f"{package} is no directory or file, and none of: {', '.join(CORES)}")
+        raise ScopeError(
+            f"{package} has no Python source; name a directory or a file in "
+            f"{', '.join(SOURCE)}, or one of these cores: {', '.join(CORES)}"
+        )
     mutants = []
     for file in sorted(files):
         mutants += find_mutants(str(file), file.read_text())
@@ -108,7 +115,7 @@ def tests_of(paths: Iterable[str]) -> list[str]:
     for helper in Path("tests").rglob("*.py"):
         if not helper.name.startswith("test_") and _imports(helper, modules, "podwire."):
             modules.add(_dotted(helper.with_suffix("")))
-    mirrors = [Path("tests/unit", str(package).removeprefix("emulator/")) for package in packages]
+    mirrors = list(map(_unit_directory, packages))
 
     files = []
     for tier in TIERS:
@@ -124,6 +131,14 @@ def _package(file: Path) -> Path:
         if directory.name == "core":
             return directory.parent
     return file.parent
+
+
+def _unit_directory(package: Path) -> Path:
+    """Return a package's directory in ``tests/unit``, or else that of the package around it."""
+    directory = Path("tests/unit", str(package).removeprefix("emulator/"))
+    while not directory.is_dir() and directory.parent.name not in ("unit", "agents"):
+        directory = directory.parent
+    return directory
 
 
 def _dotted(path: Path) -> str:

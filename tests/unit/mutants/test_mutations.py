@@ -75,3 +75,25 @@ def test_only_added_lines_count_as_changed() -> None:
 def test_each_listed_core_exists(core: str, request: pytest.FixtureRequest) -> None:
     for pattern in scope.CORES[core]:
         assert list(request.config.rootpath.glob(pattern)), pattern
+
+
+def test_a_package_is_python_source_with_a_relative_or_an_absolute_path(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(request.config.rootpath)
+    file = "emulator/reach/core/ranges.py"
+    mutants = scope.package_mutants(str(request.config.rootpath / file))
+    assert {mutant.path for mutant in mutants} == {file}
+    for package in ("README.md", "tests/mutants", "emulator/missing"):
+        with pytest.raises(scope.ScopeError, match="has no Python source"):
+            scope.package_mutants(package)
+
+
+@pytest.mark.slow
+def test_a_package_without_a_directory_of_tests_gets_those_of_its_parent(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(request.config.rootpath)
+    tests = scope.tests_of(["emulator/reach/output/formats.py"])
+    assert "tests/unit/reach/test_report.py" in tests
+    assert not [test for test in tests if test.startswith("tests/unit/etcd")]
