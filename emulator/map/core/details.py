@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.diagnosis.core.obstacle import in_natural_order
 from podwire.emulator.diagnosis.core.routing.detours import relays_between
-from podwire.emulator.diagnosis.core.services.gateways import world_of
+from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
@@ -310,7 +310,7 @@ def _describe_service(service: Object, evidence: Evidence) -> _Description:
 
 
 def _describe_gateway(gateway: Object, evidence: Evidence) -> _Description:
-    routing = table_of(evidence.derived(world_of), gateway)
+    routing = table_of(evidence.derived(gateway_snapshot), gateway)
     facts = {
         "Class": dig(gateway, "spec", "gatewayClassName"),
         "Address": ", ".join(published(gateway)),

@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.pod_references import KINDS
 from podwire.emulator.reach.inputs.model import group_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.reach.inputs.model import Document
@@ -52,6 +52,7 @@ class Workload:
     namespace: str
     kind: str
     name: str
+    # Where the input defines it, for messages.
     origin: str
     source: Object | None = None
     # Its pods in the input, by the kind and name of their controller.
@@ -93,36 +94,52 @@ class Workload:
 
 def find_workloads(documents: Sequence[Document]) -> list[Workload]:
     """Return the workloads, sorted; finished and terminating pods are left out."""
-    owners: dict[_Key, Document] = {}
+    controllers = _controllers(documents)
+    workloads: dict[_Key, Workload] = {}
+
+    # A dump may have the ReplicaSets of a Deployment, but not the Deployment itself.  Each of them
+    # then overwrites the source in this order, so that the one with the most replicas remains.
+    for key in sorted(controllers, key=lambda key: _replicas(controllers[key].object)):
+        top = _top_owner(key, controllers[key], controllers)
+        source = controllers.get(top, controllers[key])
+        workload = workloads.setdefault(top, Workload(*top, origin=source.origin))
+        workload.source = source.object
+
+    for document in documents:
+        pod = document.object
+        if pod["kind"] != "Pod" or is_finished(pod) or is_deleting(pod):
+            continue
+        kind, name = _owner(pod)
+        top = _top_owner(_Key(namespace_of(pod), kind, name), document, controllers)
+        origin = controllers.get(top, document).origin
+        workload = workloads.setdefault(top, Workload(*top, origin=origin))
+        workload.groups.setdefault((kind, name), []).append(pod)
+
+    ordered = [workloads[key] for key in sorted(workloads)]
+    return [workload for workload in ordered if workload.pods or "template" in workload.spec]
+
+
+def _controllers(documents: Sequence[Document]) -> dict[_Key, Document]:
+    """Return the input's objects that own pods, directly or through another controller."""
+    controllers = {}
     for document in documents:
         obj = document.object
         is_controller = obj["kind"] in CONTROLLERS or obj["kind"] == "CronJob"
         if is_controller and group_of(obj) in ("", "apps", "batch"):
-            owners[_Key(namespace_of(obj), obj["kind"], name_of(obj))] = document
-    workloads: dict[_Key, Workload] = {}
+            controllers[_Key(namespace_of(obj), obj["kind"], name_of(obj))] = document
+    return controllers
 
-    def workload_of(key: _Key, member: Document) -> Workload:
-        """Return the workload of the controller ``key``, which ``member`` is or belongs to."""
-        if key in owners:
-            top = _declared_parent(key, owners[key].object) or key
-        else:
-            top = _parent_by_name(key, member.object) or key
-        origin = owners.get(top, member).origin
-        return workloads.setdefault(top, Workload(top.namespace, top.kind, top.name, origin))
 
-    # Of the revisions of an absent Deployment, the largest comes last and provides the template.
-    for key in sorted(owners, key=lambda key: dig(owners[key].object, "spec", "replicas") or 0):
-        workload = workload_of(key, owners[key])
-        top_key = _Key(workload.namespace, workload.kind, workload.name)
-        workload.source = owners.get(top_key, owners[key]).object
-    for document in documents:
-        pod = document.object
-        if pod["kind"] == "Pod" and not is_finished(pod) and not is_deleting(pod):
-            kind, name = _owner(pod)
-            workload = workload_of(_Key(namespace_of(pod), kind, name), document)
-            workload.groups.setdefault((kind, name), []).append(pod)
-    ordered = [workloads[key] for key in sorted(workloads)]
-    return [workload for workload in ordered if workload.pods or "template" in workload.spec]
+def _replicas(controller: Object) -> int:
+    replicas: int = dig(controller, "spec", "replicas") or 0
+    return replicas
+
+
+def _top_owner(key: _Key, member: Document, controllers: Mapping[_Key, Document]) -> _Key:
+    """Return the workload of the controller ``key``, which ``member`` is or belongs to."""
+    if key in controllers:
+        return _declared_parent(key, controllers[key].object) or key
+    return _parent_by_name(key, member.object) or key
 
 
 def _controller_of(obj: Object) -> tuple[str, str] | None:

@@ -38,7 +38,11 @@ if TYPE_CHECKING:
 
 
 def splits(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Yield the obstacles between the parts of a split cluster; they share one finding."""
+    """Yield the obstacles between the parts of a split cluster; they share one finding.
+
+    ``roots`` are the obstacles that are already known, such as cut links.  A peer that one of them
+    keeps a node from finding is no gap.
+    """
     member_lists = _active_member_lists(evidence)
     left, unknown = _gaps(member_lists, roots)
     gaps = [*left, *unknown]
@@ -69,6 +73,7 @@ def splits(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
         so="routes between their pods are missing",
         remedy=f"{action}: {' && '.join(commands)}",
     )
+    # An obstacle lies between two sets of nodes, so the pairs are grouped into such sets.
     for near, far in sides(gaps):
         yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, near, far)
 

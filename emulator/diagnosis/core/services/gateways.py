@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
 
 
-def world_of(evidence: Evidence) -> GatewaySnapshot:
+def gateway_snapshot(evidence: Evidence) -> GatewaySnapshot:
     """Return the objects that decide how Gateways route; call it through ``Evidence.derived``."""
 
     def list_objects(resource: Resource) -> Sequence[Object]:
@@ -44,5 +44,5 @@ def gateway_finding(reason: Reason, evidence: Evidence) -> Finding:
 
 def check_gateways(evidence: Evidence) -> list[Finding]:
     """Return each Gateway, listener and route that has a false condition or no controller."""
-    reasons = reported(evidence.objects, evidence.derived(world_of))
+    reasons = reported(evidence.objects, evidence.derived(gateway_snapshot))
     return [gateway_finding(reason, evidence) for reason in reasons]

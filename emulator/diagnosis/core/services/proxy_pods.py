@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.objects import endpoints_of, ports_of
-from podwire.emulator.diagnosis.core.services.gateways import world_of
+from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.diagnosis.core.services.ingress_backends import Backend, existing_backend
 from podwire.emulator.diagnosis.core.services.ingresses import controller_services
 from podwire.emulator.kube.gateway.entrances import proxies_of
@@ -54,8 +54,8 @@ def _ingress_proxy(evidence: Evidence) -> _Proxy:
 
 
 def _gateway_proxies(evidence: Evidence) -> Iterator[_Proxy]:
-    world = evidence.derived(world_of)
-    for table in tables_of(world):
+    gateways = evidence.derived(gateway_snapshot)
+    for table in tables_of(gateways):
         route_backends = []
         for _, reference in backends_of(table):
             service = evidence.get("Service", reference.name, reference.namespace)
@@ -64,7 +64,7 @@ def _gateway_proxies(evidence: Evidence) -> Iterator[_Proxy]:
             for port in ports_of(service):
                 if port["port"] == reference.port:
                     route_backends.append(Backend(service, port))
-        addresses = proxies_of(world, table.gateway) & evidence.pods_by_address.keys()
+        addresses = proxies_of(gateways, table.gateway) & evidence.pods_by_address.keys()
         yield _Proxy("A Gateway", addresses, route_backends)
 
 

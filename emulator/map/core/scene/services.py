@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.families import only
 from podwire.emulator.diagnosis.core.objects import external_addresses, label
-from podwire.emulator.diagnosis.core.services.gateways import world_of
+from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.gateway.entrances import proxies_of, published
 from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
@@ -100,11 +100,11 @@ def _port_list(ports: Iterable[int]) -> str:
 
 def summarize_gateway(gateway_key: str, gateway: Object, evidence: Evidence) -> Service:
     """Summarize a Gateway; its endpoints are its proxies' pods and its routes' Services."""
-    world = evidence.derived(world_of)
-    routing = table_of(world, gateway)
+    gateways = evidence.derived(gateway_snapshot)
+    routing = table_of(gateways, gateway)
     pods = evidence.pods_by_address
     endpoints = {}
-    for proxy_address in sorted(proxies_of(world, gateway) & pods.keys()):
+    for proxy_address in sorted(proxies_of(gateways, gateway) & pods.keys()):
         endpoints[object_key("pod", pods[proxy_address])] = True
     for _, backend in backends_of(routing):
         endpoints[key("service", backend.name, backend.namespace)] = bool(backend.endpoints)
