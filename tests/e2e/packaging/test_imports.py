@@ -52,12 +52,12 @@ def test_a_node_imports_its_own_network_alone(name: str) -> None:
     load = "from podwire.emulator.cluster.spec.cluster_file import load_spec"
     code = f"{load}\nnetwork = load_spec('network: {name}').network"
     read = imported_by(code)
-    assert not any(f"{name}.parts" in module for module in read)
+    assert not any(f"{name}.node" in module for module in read)
     warm = imported_by(f"{code}\nnetwork.warm_up()")
-    assert any(f"{name}.parts.node" in module for module in warm)
+    assert any(f"{name}.node.assembly" in module for module in warm)
     # It may have agents of another one, but not what makes them that network.
     for other in networks.NAMES:
-        assert other == name or not any(f".{other}.parts" in module for module in warm)
+        assert other == name or f"podwire.agents.{other}.node.assembly" not in warm
 
 
 def test_a_node_does_not_import_the_speaker_until_it_announces() -> None:
