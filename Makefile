@@ -93,7 +93,9 @@ test-all: setup
 
 # Everything that the gate leaves out.  .ci/install-peers installs the programs that it needs.
 SUITE = tests examples
-REST_BUILDS = test-compose test-lowest test-compiled dashboard-types
+# test-compiled repeats the packet tests after minutes of compiling, so only a thorough run has it.
+REST_BUILDS = test-compose test-lowest dashboard-types \
+  $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled)
 test-rest: setup
 	@$(STEPS) --jobs 1 rest-concurrent rest-serial
 

@@ -208,6 +208,7 @@ def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -
     assert "node-" not in project.podwire("diagnose", check=False).out
 
 
+@pytest.mark.thorough("stop")
 @pytest.mark.parametrize("command", ["kill", "stop"])
 def test_a_node_is_diagnosed_and_comes_back_with_its_subnet(project: Project, command: str) -> None:
     before = project.pod("web")["status"]["podIP"]
@@ -225,6 +226,7 @@ def test_a_node_is_diagnosed_and_comes_back_with_its_subnet(project: Project, co
     assert project.pod("web")["status"]["podIP"].rsplit(".", 1)[0] == before.rsplit(".", 1)[0]
 
 
+@pytest.mark.thorough
 def test_a_second_project_has_its_own_map(project: Project, clone: Path) -> None:
     with Project(clone, "calico", PODWIRE_NETWORK="calico", **SECOND).started() as second:
         check_readme_commands(second, "calico")

@@ -17,6 +17,7 @@ from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
 from tests.released.write import NETWORKS, cluster_state
+from tests.support.effort import is_thorough
 from tests.support.terminals import block
 
 if TYPE_CHECKING:
@@ -121,7 +122,8 @@ class Reopened:
         return True
 
 
-@pytest.fixture(scope="module", params=HOMES)
+# CI opens the two oldest; test_up_on_homes.py resumes a home of each release.
+@pytest.fixture(scope="module", params=HOMES if is_thorough() else HOMES[:2])
 def home(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Reopened]:

@@ -1,6 +1,6 @@
 """A pytest plugin that leaves repetitions to ``make thorough``, so that CI keeps its time limit.
 
-``@pytest.mark.thorough`` marks a test whose behavior a cheaper test also covers.  With patterns, as
+``@pytest.mark.thorough`` marks a test whose code cheaper tests also cover.  With patterns, as
 in ``@pytest.mark.thorough("weave", "*-real")``, it marks only the cases with such an ID.  Marked
 tests are deselected with the Hypothesis profiles "brief" and "quick", which ``make`` uses, and run
 with all others, including that of a plain ``pytest``.

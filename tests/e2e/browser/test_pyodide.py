@@ -89,6 +89,7 @@ def test_a_lesson_prints_the_same_as_on_linux(site: Path, name: str) -> None:
     assert outputs[-1] == "solved"
 
 
+@pytest.mark.thorough
 def test_errors_are_the_same_as_on_linux(site: Path) -> None:
     cluster, lines = "{nodes: 2, network: calico, dns: false}", list(ON_NODE)
     (outputs,) = in_pyodide(site, ["commands", cluster, lines])

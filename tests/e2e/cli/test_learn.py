@@ -44,6 +44,7 @@ def test_a_lesson_whose_setup_fails_leaves_no_cluster(home: Path, tmp_path: Path
     assert not (home / "faulty").exists()
 
 
+@pytest.mark.thorough
 def test_fault_steps_interrupted_checks_and_lost_objects(home: Path, tmp_path: Path) -> None:
     path, podwire = tmp_path / "mine.yaml", Podwire(home, "faults")
     fault = [{"cut": ["node-0", "node-1"], "one_way": True}]

@@ -7,15 +7,15 @@ import pytest
 from tests.judge.batches import run_plans
 from tests.judge.plans import plan_of
 from tests.judge.report import describe, summary, totals
-from tests.support.effort import is_thorough
 
-# Five for each kind of cluster.  CI has time for flannel and Calico.
-SEEDS = range(50 if is_thorough() else 10)
-MIN_FAULTS = 0.7 * len(SEEDS)
+# Five for each kind of cluster.
+SEEDS = range(50)
+MIN_FAULTS = 35
 MIN_RIGHT_CAUSES = 0.9
 MIN_REPAIRS = 0.9
 
 
+@pytest.mark.thorough
 @pytest.mark.timeout(1200)
 def test_generated_faults_are_explained_and_repaired() -> None:
     results = [*run_plans(map(plan_of, SEEDS))]

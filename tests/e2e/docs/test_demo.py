@@ -87,6 +87,7 @@ def test_a_demo_that_is_killed_leaves_no_cluster(podwire: Podwire) -> None:
     assert podwire.name not in os.listdir(podwire.home)
 
 
+@pytest.mark.thorough
 def test_the_demo_on_racks(podwire: Podwire) -> None:
     out = podwire.run(demo_command(podwire, "--racks", "--network", "calico"), timeout_s=240).out
     assert "✓ 7 steps passed" in out, out

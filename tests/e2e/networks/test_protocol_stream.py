@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.thorough("gossip", "weave")
 @pytest.mark.parametrize("network", ["gossip", "weave", "calico"])
 def test_nodes_that_join_hang_and_leave_while_a_page_is_open(network: str, home: Path) -> None:
     cluster, replay = Podwire(home, f"ps{os.getpid()}"), Replay()

@@ -55,6 +55,7 @@ BUGS = """
 """
 
 
+@pytest.mark.thorough
 def test_a_search_finds_narrow_windows_and_races_without_hypothesis(tmp_path: Path) -> None:
     code, out = run_pytest(tmp_path, {"test_it.py": BUGS})
     assert code == 1, out

@@ -81,6 +81,7 @@ def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
     assert sorted(ran[6:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
 
 
+@pytest.mark.thorough("dead*", "serial")
 @pytest.mark.parametrize(
     ("target", "file", "test"),
     [

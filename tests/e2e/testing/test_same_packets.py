@@ -70,6 +70,7 @@ def digests(hash_seed: int, *runs: str) -> list[str]:
     return done.stdout.split()
 
 
+@pytest.mark.thorough
 def test_packets_depend_on_the_seed_and_on_nothing_else() -> None:
     runs = [f"{network}:7" for network in NETWORKS]
     with ThreadPoolExecutor() as pool:

@@ -216,6 +216,7 @@ def peers(request: pytest.FixtureRequest) -> Iterator[Peers]:
             cluster.podwire("down", check=False)
 
 
+@pytest.mark.thorough("*-6")
 @pytest.mark.parametrize("version", [4, 6])
 def test_the_node_has_the_rules_of_the_real_kube_proxy(peers: Peers, version: int) -> None:
     def has_service_cidrs() -> bool:

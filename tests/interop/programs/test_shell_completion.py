@@ -45,6 +45,7 @@ def program(name):
     return shutil.which(name) or pytest.skip(f"{name} is not installed")
 
 
+@pytest.mark.thorough("zsh")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("shell", "options", "setup"),

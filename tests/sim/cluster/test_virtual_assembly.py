@@ -99,6 +99,7 @@ async def test_the_api_server_reaches_an_extension_server(
         assert b"FlunderList" in (await cluster._api.client.raw("GET", f"{BASE}/flunders")).body
 
 
+@pytest.mark.thorough("calico", "gossip", "weave")
 @pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
 def test_a_seed_determines_all_packets_of_a_node(network: str, tmp_path: Path) -> None:
     path = tmp_path / "cluster.yaml"

@@ -112,6 +112,7 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
     run(tmp_path, check, racks=2)
 
 
+@pytest.mark.thorough
 def test_static_routes(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster, is_routable=False)
@@ -158,6 +159,7 @@ def test_the_routes_of_one_remedy_are_not_blamed_for_the_missing_route_back(tmp_
     run(tmp_path, check, routers=routers, links=links)
 
 
+@pytest.mark.thorough("weave")
 @pytest.mark.parametrize("network", ["weave", "gossip"])
 def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
     async def check(cluster: Cluster) -> None:
@@ -169,6 +171,7 @@ def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
     run(tmp_path, check, racks=2, network=network)
 
 
+@pytest.mark.thorough
 def test_the_peers_of_a_rack(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster)
@@ -197,6 +200,7 @@ def test_host_gw_across_racks(tmp_path: Path) -> None:
     run(tmp_path, check, racks=2, network={"type": "flannel", "backend": "host-gw"})
 
 
+@pytest.mark.thorough("l2*")
 @pytest.mark.parametrize(
     ("mode", "kind"), [("bgp", "not-announced"), ("l2", "layer-2-behind-router")]
 )

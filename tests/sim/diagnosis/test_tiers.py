@@ -15,7 +15,11 @@ from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 if TYPE_CHECKING:
     from podwire import Cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.podwire(time="virtual", nodes=2, network="calico")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.thorough,
+    pytest.mark.podwire(time="virtual", nodes=2, network="calico"),
+]
 GROUP = "policy.networking.k8s.io"
 VERSIONS = {
     "ClusterNetworkPolicy": f"{GROUP}/v1alpha2",

@@ -184,6 +184,7 @@ def test_the_sides_of_a_partition_disagree_until_they_refute():
     run(scenario)
 
 
+@pytest.mark.thorough("gossip", "calico")
 @pytest.mark.parametrize("network", NETWORKS)
 def test_the_replayed_events_equal_a_new_snapshot_after_random_faults(network):
     rng, names = random.Random(network), [f"node-{number}" for number in range(4)]
@@ -272,6 +273,7 @@ def test_bgp_shows_its_hold_timer_and_a_session_from_notification_to_established
     run(scenario, "calico", 2)
 
 
+@pytest.mark.thorough("gossip", "weave")
 @pytest.mark.parametrize("network", NETWORKS)
 def test_without_a_viewer_no_report_exists_and_no_hook_runs(network, monkeypatch):
     calls = Counter()

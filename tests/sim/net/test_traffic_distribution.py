@@ -79,6 +79,7 @@ async def scenario(file: Path) -> None:
         assert await receivers({}, trafficDistribution="PreferSameNode") == ["s"] * 3
 
 
+@pytest.mark.thorough("iptables")
 @pytest.mark.parametrize("mode", ["iptables", "nftables"])
 def test_connections_follow_the_hints(mode: str, tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"

@@ -57,6 +57,7 @@ def test_a_link_that_drops_only_the_tunnel_is_avoided() -> None:
     assert_passes(3, [Flow(0, 1)], Change(Kind.DROP_TUNNEL, links=((0, 1),)))
 
 
+@pytest.mark.thorough("3")
 @pytest.mark.parametrize("relay", [1, 3])
 def test_a_relay_that_does_not_forward_is_avoided(relay: int) -> None:
     assert_passes(4, [Flow(0, 2)], shape("ring", 4), Change(Kind.STOP_FORWARDING, (relay,)))

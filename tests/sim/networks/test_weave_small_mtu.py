@@ -9,6 +9,7 @@ import pytest
 from podwire import Cluster, run
 
 
+@pytest.mark.thorough("5-700")
 @pytest.mark.parametrize(("nodes", "mtu"), [(2, 1200), (5, 700)])
 def test_peers_reconnect_across_a_small_mtu(nodes: int, mtu: int) -> None:
     async def until_established(cluster: Cluster, count: int) -> None:
