@@ -125,7 +125,8 @@ def test_a_tutorial_on_a_flat_cluster() -> None:
             await cluster.delete("namespace/metallb-system")
             await asyncio.sleep(60)
             assert (await settled(cluster))[:2] == ("172.17.7.129", "NodeAssigned")
-            assert not (await cluster.get("service/web"))["metadata"].get("annotations")
+            annotations = (await cluster.get("service/web"))["metadata"]["annotations"]
+            assert list(annotations) == ["podwire.dev/announcement"]
 
     podwire.run(scenario, time="virtual")
 
