@@ -17,7 +17,7 @@ SECONDS, LONGEST_S = 30.0, 2.0
 PAUSE_S = (1.0, 4.0)
 
 
-@pytest.mark.thorough("calico-*")
+@pytest.mark.thorough
 @pytest.mark.timeout(400)
 # Between them, the two seeds draw all faults but those that start the whole cluster again.
 @pytest.mark.parametrize(

@@ -76,6 +76,7 @@ def small(home: Path) -> Iterator[Podwire]:
     podwire.podwire("down")
 
 
+@pytest.mark.thorough("before1")
 @pytest.mark.parametrize(
     "before",
     [

@@ -10,6 +10,7 @@ import pytest_asyncio
 
 from podwire.emulator.cli.main import main
 from tests.support.browser import CHROMIUM, browser
+from tests.support.effort import is_thorough
 from tests.support.lesson_page import (
     ELAPSED,
     MAP,
@@ -153,7 +154,7 @@ async def use_playground(page: Page) -> None:
     await page.until(f"{ELAPSED} >= {seconds + 60}", 30)
 
 
-async def test_a_learner_solves_three_lessons(page: Page, server: Server) -> None:
+async def test_a_learner_solves_several_lessons(page: Page, server: Server) -> None:
     await page.go(server.url)
     await page.click(".card[href='#overlay']")
     await until_prompt(page)
@@ -162,8 +163,11 @@ async def test_a_learner_solves_three_lessons(page: Page, server: Server) -> Non
     await page.until("document.title.includes('Service')")
     await until_prompt(page)
     await solve_services(page)
-    await open_task(page, "gossip")
-    await solve_gossip(page)
+    solved = ["#overlay", "#services"]
+    if is_thorough():
+        await open_task(page, "gossip")
+        await solve_gossip(page)
+        solved.append("#gossip")
     await open_task(page, "playground")
     await use_playground(page)
     assert 50 < (await usage(page))[1] < 400
@@ -173,7 +177,7 @@ async def test_a_learner_solves_three_lessons(page: Page, server: Server) -> Non
     await page.evaluate("window.isOld = true")
     await page.call("Page.reload")
     await page.until("!window.isOld && document.querySelector('.card')")
-    assert await page.evaluate(SOLVED) == ["#overlay", "#services", "#gossip"]
+    assert await page.evaluate(SOLVED) == solved
     assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
     # The policy reports a blocked request here, also one of the worker.
     assert page.errors == []

@@ -45,7 +45,7 @@ def test_only_the_planted_operator_acts_after_a_pause(tmp_path: Path) -> None:
     assert re.search(r"> +assert terms == sorted\(terms\)", out), out
 
 
-@pytest.mark.thorough("4.5.5*")
+@pytest.mark.thorough
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("version", "pattern"),

@@ -56,7 +56,17 @@ async def check_last_hint(lesson: Lesson, exercise: Exercise, cause: str) -> Non
 
 
 @pytest.mark.thorough(
-    "services", "dns", "policies", "mtu", "conntrack", "uplink", "interface", "ipv6", "gateway"
+    "overlay",
+    "bgp",
+    "services",
+    "dns",
+    "policies",
+    "mtu",
+    "conntrack",
+    "uplink",
+    "interface",
+    "ipv6",
+    "gateway",
 )
 @pytest.mark.parametrize("name", catalog.NAMES)
 def test_a_built_in_lesson_fails_until_it_is_solved(

@@ -37,7 +37,7 @@ def words(scenario: Scenario) -> list[str]:
     return [each.name for each in shapes_of(scenario.frame()["scene"]).texts]
 
 
-@pytest.mark.thorough("calico-3", "weave-3")
+@pytest.mark.thorough("flannel-3", "dual-3", "calico-3", "weave-3")
 @pytest.mark.parametrize("name", SMALL)
 def test_every_state_is_legible_with_3_8_and_30_nodes(name: str) -> None:
     for nodes in (3, 8, 30):

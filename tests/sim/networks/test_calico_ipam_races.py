@@ -389,6 +389,7 @@ async def _serve_etcd() -> None:
     await run_etcd(config, RoleEnv(loop_clock(loop, EPOCH_S), random.Random(1)))
 
 
+@pytest.mark.thorough
 @pytest.mark.slow
 def test_random_faults_on_fifty_nodes_leak_nothing() -> None:
     async def main(world: World) -> None:

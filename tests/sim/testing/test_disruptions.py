@@ -155,6 +155,7 @@ async def test_bad_targets_are_rejected(podwire_cluster) -> None:
                 await asyncio.sleep(1)
 
 
+@pytest.mark.thorough("alone")
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=3)
 @pytest.mark.parametrize(
