@@ -336,3 +336,14 @@ def test_a_missing_route_for_the_reply_says_that_the_request_arrives():
         (dropped("no_route"), NODE_0, WANTED),
     ):
         assert explain(failed, deviating(place, deviation)).cause.startswith(place[0])
+
+
+@pytest.mark.parametrize(
+    ("reason", "speaks_bgp", "expected"),
+    [("no_route", False, "none"), ("no_route", True, "possible"), ("blackhole", False, "possible")],
+)
+def test_a_possible_cause_yields_to_a_missing_static_route(reason, speaks_bgp, expected):
+    failed = lost(*REQUEST, *REPLY_TO_NODE_1, *as_reply(drop(NODE_1, reason)))
+    router = build.machine("node-1", "router", speaks_bgp=speaks_bgp)
+    topology = build.topology("node-0", router)
+    assert guilt(failed, NODE_0, sysctl("bridge-nf-call-iptables"), topology=topology) == expected
