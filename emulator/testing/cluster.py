@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.spec.options import ClusterOptions
+from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.blocks import check_switches
@@ -44,6 +45,10 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
 
     ``racks`` is the number of racks, each with a router, or the cluster file's list of racks.
 
+    ``kubernetes`` is a directory with ``kube-apiserver``, ``kube-controller-manager`` and
+    ``kube-scheduler``, which then run instead of the built-in control plane.  It needs real time.
+    ``""`` selects the built-in control plane, whatever the cluster file has.
+
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.
     An existing cluster of that name is never deleted or reused.
@@ -78,6 +83,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
         system_pods: bool = False,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
+        kubernetes: str | os.PathLike[str] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
@@ -95,6 +101,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
             system_pods=bool(system_pods),
             timings=timings,
             images=images,
+            kubernetes=None if kubernetes is None else absolute_directory(kubernetes),
         )
         super().__init__(file, options, time)
 

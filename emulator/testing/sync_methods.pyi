@@ -40,6 +40,7 @@ class SyncMethods:
         system_pods: bool = False,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
+        kubernetes: str | os.PathLike[str] | None = None,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""

@@ -15,7 +15,7 @@ from podwire.emulator.base.imports import importing
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.emulator.cli.selection import DEFAULTS, shell_cluster
-from podwire.emulator.cluster.spec.cluster_file import has_name
+from podwire.emulator.cluster.spec.cluster_file import has_name, kubernetes_option
 from podwire.emulator.cluster.spec.options import FLAGS, ClusterOptions
 from podwire.emulator.cluster.spec.request import Request, with_absolute_files
 
@@ -135,6 +135,8 @@ def _request(args: argparse.Namespace) -> Request:
         etcd_access=with_absolute_files(etcd_access(args)),
         **{option: getattr(args, option) for option in FLAGS},
     )
+    with name_file_in_errors(args.file):
+        request = request._replace(kubernetes=kubernetes_option(args.kubernetes, args.file, text))
     if args.listen is None and args.machine is not None:
         raise UsageError("--machine requires --listen")
     if args.listen is not None:

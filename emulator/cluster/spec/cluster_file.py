@@ -7,6 +7,7 @@ generate`` then adds it to the JSON Schema and the reference.  Its flag goes int
 
 from __future__ import annotations
 
+import os
 import re
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
@@ -54,6 +55,7 @@ from podwire.emulator.cluster.spec.names import (
 )
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSpec
 from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
+from podwire.emulator.cluster.spec.real_control_plane import absolute_directory, read_kubernetes
 from podwire.emulator.cluster.spec.short_errors import short_errors
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
@@ -153,6 +155,9 @@ class ClusterSpec:
     shares_node_network: bool = field(default=False, metadata=_fixed("nodeNetwork.shared"))
     # Where the search for the clients' addresses begins; 0 for the usual place.
     first_client: int = 0
+    # The absolute directory with the programs of a real control plane; "" for the built-in one.
+    # Not fixed: the directory can move, although the kind of control plane cannot change.
+    kubernetes: str = ""
 
     @property
     def ip_family(self) -> str:
@@ -323,6 +328,7 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         timings=read_timings(top.overridden("timings", options.timings)),
         rbac=top.boolean("rbac", default=False) or options.rbac,
         system_pods=top.boolean("systemPods", default=False) or options.system_pods,
+        kubernetes=read_kubernetes(top, options.kubernetes),
     )
     images = read_image_settings(top.overridden("images", options.images))
     era = find_era(options.era or era_in_file)
@@ -362,6 +368,24 @@ def has_name(text: str | None) -> bool:
     """Return whether a cluster file names its cluster; raises UsageError if it is not YAML."""
     document = _document(text)
     return isinstance(document, dict) and document.get("name") is not None
+
+
+def kubernetes_option(option: str | None, path: str | None, text: str | None) -> str | None:
+    """Return the absolute directory of ``--kubernetes``, or else that of the user's cluster file.
+
+    The file's field is relative to the file at ``path``.  Raises UsageError.
+    """
+    if option is not None:
+        return absolute_directory(option)
+    if text is None or "kubernetes" not in text:
+        return None
+    in_file = _kubernetes_field(_document(text))
+    return absolute_directory(in_file, os.path.dirname(path or "")) or None
+
+
+@short_errors()
+def _kubernetes_field(document: Any) -> str:
+    return Fields(document, TOP).text("kubernetes", "")
 
 
 def parse_cluster_file(text: str | None) -> dict[str, Any]:

@@ -93,6 +93,10 @@ DESCRIPTIONS: Final = {
         "node's address, the server listens on that node."
     ),
     "controlPlane.port": "The API server's port at that address: by default, 6443.",
+    "kubernetes": (
+        "A directory with `kube-apiserver`, `kube-controller-manager` and `kube-scheduler`, which "
+        "then run instead of the built-in control plane. The path is relative to the cluster file."
+    ),
     "etcd": "The embedded etcd, or an external one.",
     "etcd.ip": (
         "etcd's address: by default, address 51 of the node network. If it is a node's "

@@ -61,6 +61,8 @@ class ClusterOptions(NamedTuple):
 
     racks: int | Sequence[Any] | None = None
     ip_family: str | None = None
+    # The directory of a real control plane; "" selects the built-in one.
+    kubernetes: str | None = None
 
 
 DEFAULTS: Final = ClusterOptions()._asdict()
@@ -182,6 +184,12 @@ FLAGS: Final = {
         "address range for pods, such as 10.244.0.0/16, or one per IP family with a comma "
         "(default: the cluster file's, or the pod network's)",
         "PREFIX",
+    ),
+    "kubernetes": Flag(
+        "--kubernetes",
+        "run the kube-apiserver, kube-controller-manager and kube-scheduler of this directory "
+        "(default: the cluster file's, or the built-in control plane, which '' also selects)",
+        "DIR",
     ),
     "etcd_endpoints": Flag(
         "--etcd-endpoints",

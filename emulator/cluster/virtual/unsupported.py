@@ -26,6 +26,12 @@ class Unsupported(NamedTuple):
 
 UNSUPPORTED: Final = (
     Unsupported(
+        "kubernetes",
+        lambda spec: spec.kubernetes,
+        "a real control plane cannot follow the virtual clock",
+        "use the built-in control plane",
+    ),
+    Unsupported(
         "etcd.endpoints",
         lambda spec: spec.etcd_endpoints,
         "an external etcd cannot follow the virtual clock",

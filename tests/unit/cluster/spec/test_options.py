@@ -27,6 +27,7 @@ SAMPLES: dict[str, Any] = {
     "ip_family": "dual",
     "pod_cidr": "10.244.0.0/16",
     "etcd_endpoints": ("http://127.0.0.1:1", "http://127.0.0.1:2"),
+    "kubernetes": "/opt/kubernetes",
     "listen": "127.0.0.1:6444",
     "machine": "first",
     "is_open": True,

@@ -1,0 +1,41 @@
+"""The setting ``kubernetes``: the directory with the programs of a real control plane.
+
+The setting makes Podwire run programs, so the text of a cluster file is never enough to enable it.
+Only the option ``kubernetes`` does.  ``podwire up`` and ``podwire.Cluster`` copy the field of the
+file that the user named into that option.  Any other text that has the field, such as a lesson's,
+is rejected.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.fields import Fields
+
+
+def absolute_directory(directory: object, base: str = "") -> str:
+    """Expand ``~``, and resolve a directory against ``base`` or else the working directory.
+
+    The empty text, which selects the built-in control plane, stays empty.  Raises UsageError.
+    """
+    path = os.fspath(directory) if isinstance(directory, os.PathLike) else directory
+    if not isinstance(path, str) or "\0" in path:
+        raise UsageError(f"kubernetes: expected the path of a directory, got {directory!r}")
+    return path and os.path.abspath(os.path.join(base, os.path.expanduser(path)))
+
+
+def read_kubernetes(top: Fields, option: str | None) -> str:
+    """Return the option's absolute directory, or "" for the built-in control plane."""
+    in_file = top.text("kubernetes", "")
+    if option is not None:
+        return absolute_directory(option)
+    if in_file:
+        raise UsageError(
+            "kubernetes: not supported here, because only 'podwire up' and podwire.Cluster in real "
+            "time run a real control plane; remove the field to use the built-in one"
+        )
+    return ""
