@@ -4,6 +4,9 @@ Each schema is assembled from the inside out, with the short forms of ``schema.b
 example, ``record("name port", name=…, port=…)`` is an object with two required fields, and
 ``checked(schema, rule, message)`` adds a CEL rule.  The limits and defaults are upstream's.  Fields
 that the built-in Gateway rejects are ``OPAQUE``: they are stored without validation.
+
+The real kube-apiserver must accept the definitions too.  It estimates the cost of each CEL rule
+from the limits of the lists and strings that the rule reads, so all of these need a limit.
 """
 
 from __future__ import annotations
@@ -137,15 +140,36 @@ _LISTENERS: Final = checked(
     "tls must not be specified for protocols ['HTTP', 'TCP', 'UDP']",
     "self.all(l, l.protocol != 'HTTPS' || !has(l.tls) || l.tls.mode == 'Terminate')",
     "tls mode must be Terminate for protocol HTTPS",
+    "self.all(l, l.protocol != 'TLS' || has(l.tls))",
+    "tls mode must be set for protocol TLS",
+    "self.all(l, !(l.protocol in ['TCP', 'UDP'] && has(l.hostname)))",
+    "hostname must not be specified for protocols ['TCP', 'UDP']",
     "self.all(a, self.exists_one(b, a.port == b.port && a.protocol == b.protocol && "
     "(has(a.hostname) ? a.hostname : '') == (has(b.hostname) ? b.hostname : '')))",
     "Combination of port, protocol and hostname must be unique for each listener",
+)
+_IP_ADDRESS: Final = {"anyOf": [{"format": "ipv4"}, {"format": "ipv6"}]}
+_ADDRESS: Final = checked(
+    record(type=_default(_NAME, "IPAddress"), value=TEXT | {"maxLength": 253}),
+    f"self.type != 'Hostname' || !has(self.value) || self.value.matches(r'{_HOSTNAME['pattern']}')",
+    "Hostname value must be empty or contain only valid characters",
+) | {
+    "oneOf": [
+        {"properties": {"type": {"enum": ["IPAddress"]}, "value": _IP_ADDRESS}},
+        {"properties": {"type": {"not": {"enum": ["IPAddress"]}}}},
+    ]
+}
+_ADDRESSES: Final = checked(
+    _list(_ADDRESS, max_items=16),
+    "self.all(a, !(a.type in ['IPAddress', 'Hostname']) || !has(a.value) || "
+    "self.exists_one(b, b.type == a.type && has(b.value) && b.value == a.value))",
+    "IPAddress and Hostname values must be unique",
 )
 _GATEWAY: Final = record(
     "gatewayClassName listeners",
     gatewayClassName=_NAME,
     listeners=_LISTENERS,
-    addresses=_list(record(type=_default(_NAME, "IPAddress"), value=TEXT), max_items=16),
+    addresses=_ADDRESSES,
     infrastructure=record(labels=_STRINGS, annotations=_STRINGS, parametersRef=OPAQUE),
     allowedListeners=OPAQUE,
     tls=OPAQUE,
@@ -182,7 +206,8 @@ _MATCH: Final = record(
 _HEADERS: Final = _by_name(
     _list(record("name value", name=_TOKEN, value=_text(max_length=4096)), max_items=16)
 )
-_MODIFIER: Final = record(set=_HEADERS, add=_HEADERS, remove=_list(TEXT, max_items=16))
+_HEADER_NAMES: Final = _list(TEXT, max_items=16) | {"x-kubernetes-list-type": "set"}
+_MODIFIER: Final = record(set=_HEADERS, add=_HEADERS, remove=_HEADER_NAMES)
 _NEW_PATH: Final = _union(
     ReplaceFullPath=("replaceFullPath", TEXT | {"maxLength": 1024}),
     ReplacePrefixMatch=("replacePrefixMatch", TEXT | {"maxLength": 1024}),
@@ -194,14 +219,42 @@ _REDIRECT: Final = record(
     port=_PORT,
     statusCode={"type": "integer", "enum": [301, 302, 303, 307, 308], "default": 302},
 )
+_MAX_INT32: Final = 2**31 - 1
+
+
+def _backend(**other_fields: Object) -> Object:
+    """Return the schema of a reference to a backend."""
+    return checked(
+        _reference("", "Service", port=_PORT, **other_fields),
+        "self.group != '' || self.kind != 'Service' || has(self.port)",
+        "Must have port for Service reference",
+    )
+
+
+_FRACTION: Final = checked(
+    record(
+        "numerator",
+        numerator=number(0, _MAX_INT32),
+        denominator=_default(number(1, _MAX_INT32), 100),
+    ),
+    "self.numerator <= self.denominator",
+    "numerator must be less than or equal to denominator",
+)
+_MIRROR: Final = checked(
+    record("backendRef", backendRef=_backend(), percent=number(0, 100), fraction=_FRACTION),
+    "!has(self.percent) || !has(self.fraction)",
+    "Only one of percent or fraction may be specified in HTTPRequestMirrorFilter",
+)
+# The filters that the built-in Gateway implements, by type: the field and schema of the settings.
+FILTER_SETTINGS: Final = {
+    "RequestHeaderModifier": ("requestHeaderModifier", _MODIFIER),
+    "ResponseHeaderModifier": ("responseHeaderModifier", _MODIFIER),
+    "RequestMirror": ("requestMirror", _MIRROR),
+    "RequestRedirect": ("requestRedirect", _REDIRECT),
+    "URLRewrite": ("urlRewrite", record(hostname=_DNS_NAME, path=_NEW_PATH)),
+}
 _FILTER: Final = _union(
-    RequestHeaderModifier=("requestHeaderModifier", _MODIFIER),
-    ResponseHeaderModifier=("responseHeaderModifier", _MODIFIER),
-    RequestMirror=("requestMirror", OPAQUE),
-    RequestRedirect=("requestRedirect", _REDIRECT),
-    URLRewrite=("urlRewrite", record(hostname=_DNS_NAME, path=_NEW_PATH)),
-    ExtensionRef=("extensionRef", OPAQUE),
-    CORS=("cors", OPAQUE),
+    **FILTER_SETTINGS, ExtensionRef=("extensionRef", OPAQUE), CORS=("cors", OPAQUE)
 )
 _FILTERS: Final = checked(
     _list(_FILTER, max_items=16),
@@ -209,12 +262,22 @@ _FILTERS: Final = checked(
     "May specify one RequestRedirect or one URLRewrite filter, but not both",
     "self.filter(f, has(f.requestHeaderModifier)).size() <= 1",
     "RequestHeaderModifier filter cannot be repeated",
+    "self.filter(f, has(f.responseHeaderModifier)).size() <= 1",
+    "ResponseHeaderModifier filter cannot be repeated",
 )
-_WEIGHT: Final = _default(number(0, 1_000_000), 1)
-_BACKEND: Final = checked(
-    _reference("", "Service", port=_PORT, weight=_WEIGHT, filters=_list(OPAQUE, max_items=16)),
-    "self.group != '' || self.kind != 'Service' || has(self.port)",
-    "Must have port for Service reference",
+_BACKEND: Final = _backend(weight=_default(number(0, 1_000_000), 1), filters=_FILTERS)
+_DURATION: Final = TEXT | {"pattern": "^([0-9]{1,5}(h|m|s|ms)){1,4}$"}
+TIMEOUTS: Final = checked(
+    record(request=_DURATION, backendRequest=_DURATION),
+    "!has(self.request) || !has(self.backendRequest) || duration(self.request) == duration('0s') "
+    "|| duration(self.backendRequest) <= duration(self.request)",
+    "backendRequest timeout cannot be longer than request timeout",
+)
+# Parts of the CEL rules below; ``f`` is a filter.
+_HAS_ONE_PREFIX: Final = "size(self.matches) == 1 && self.matches[0].path.type == 'PathPrefix'"
+_REPLACES_PREFIX: Final = (
+    "f.?urlRewrite.path.replacePrefixMatch.hasValue() || "
+    "f.?requestRedirect.path.replacePrefixMatch.hasValue()"
 )
 _RULE: Final = checked(
     record(
@@ -222,16 +285,18 @@ _RULE: Final = checked(
         matches=_default(_list(_MATCH, max_items=64), [{"path": _ROOT}]),
         filters=_FILTERS,
         backendRefs=_list(_BACKEND, max_items=16),
-        timeouts=OPAQUE,
+        timeouts=TIMEOUTS,
         retry=OPAQUE,
     ),
     "!has(self.backendRefs) || size(self.backendRefs) == 0 || !has(self.filters) || "
     "self.filters.all(f, !has(f.requestRedirect))",
     "RequestRedirect filter must not be used together with backendRefs",
-    "!has(self.filters) || size(self.matches) == 1 && self.matches[0].path.type == 'PathPrefix' || "
-    "!self.filters.exists(f, f.?urlRewrite.path.replacePrefixMatch.hasValue() || "
-    "f.?requestRedirect.path.replacePrefixMatch.hasValue())",
+    f"!has(self.filters) || {_HAS_ONE_PREFIX} || !self.filters.exists(f, {_REPLACES_PREFIX})",
     "When using path.replacePrefixMatch, exactly one PathPrefix match must be specified",
+    f"!has(self.backendRefs) || {_HAS_ONE_PREFIX} || "
+    f"!self.backendRefs.exists(b, has(b.filters) && b.filters.exists(f, {_REPLACES_PREFIX}))",
+    "Within backendRefs, when using path.replacePrefixMatch, exactly one PathPrefix match must be "
+    "specified",
 )
 _ROUTE: Final = record(
     parentRefs=_list(
@@ -249,6 +314,9 @@ _GRANT: Final = record(
     **{"from": _list(_SOURCE, max_items=16, min_items=1)},
     to=_list(_TARGET, max_items=16, min_items=1),
 )
+
+# kube-apiserver requires this annotation of each definition in a group below k8s.io.
+_APPROVAL: Final = {"api-approved.kubernetes.io": "unapproved, Podwire's subset of Gateway API"}
 
 
 def _definition(
@@ -276,7 +344,9 @@ def _definition(
         schema["properties"]["status"] = status
         version["subresources"] = {"status": {}}
     return {
-        "metadata": {"name": resource.qualified},
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": resource.qualified, "annotations": _APPROVAL},
         "spec": {
             "group": resource.group,
             "names": {
