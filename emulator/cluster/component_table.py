@@ -158,6 +158,10 @@ class ComponentTable:
             from podwire.emulator.cluster.components import etcd
 
             return functools.partial(etcd.run, self._plan)
+        if self._plan.spec.kubernetes:
+            from podwire.emulator.cluster.components.upstream import process
+
+            return functools.partial(process.run, self._plan)
         from podwire.emulator.cluster.components import control_plane_process
 
         return functools.partial(

@@ -182,7 +182,7 @@ async def _claim_external_etcd(plan: ClusterPlan) -> None:
 
 def _listen_for_api_server(plan: ClusterPlan) -> socket.socket | None:
     """Open the API server's socket, so that clients wait instead of failing while it restarts."""
-    if plan.runs_servers:
+    if plan.runs_servers and not plan.spec.kubernetes:  # the real one cannot inherit a socket
         with contextlib.suppress(OSError):  # the API server tries again and reports the error
             return listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
     return None

@@ -36,14 +36,16 @@ def _signature(key: str, name: bytes) -> bytes:
 class ComponentTokens:
     """Finds the user of a component's token, or of a service account's."""
 
-    def __init__(self, key: str, accounts: ServiceAccountTokens) -> None:
+    def __init__(self, key: str, accounts: ServiceAccountTokens | None) -> None:
         self._key = key
         self._accounts = accounts
         self._named = functools.lru_cache(_REMEMBERED)(self._check)
 
     def user(self, token: bytes) -> UserInfo | None:
         """The user; None for an invalid token."""
-        return self._named(token) if token.startswith(_PREFIX) else self._accounts.user(token)
+        if token.startswith(_PREFIX):
+            return self._named(token)
+        return None if self._accounts is None else self._accounts.user(token)
 
     def _check(self, token: bytes) -> UserInfo | None:
         from podwire.agents.apiserver.rbac.core.impersonation import account_of, groups_of_account

@@ -66,7 +66,7 @@ async def run(
     for name, (value, description) in SYSTEM_CLASSES.items():
         found = {"metadata": {"name": name}, "value": value, "description": description}
         wanted.append(_Wanted(PRIORITY_CLASS, "", found))
-    wanted += _endpoints(advertise_ip, advertise_port)
+    wanted += api_endpoints(advertise_ip, advertise_port)
     if trust is not None:
         wanted.append(_Wanted(CONFIG_MAP, "kube-system", copy_json(trust), ("data",)))
     if not objects.bucket(NAMESPACE).entries:
@@ -88,8 +88,8 @@ async def run(
     await _ensure(objects, [*wanted, _Wanted(services, "default", service)])
 
 
-def _endpoints(ip: str, port_number: int) -> list[_Wanted]:
-    """Those of the Service ``kubernetes``."""
+def api_endpoints(ip: str, port_number: int) -> list[_Wanted]:
+    """The Endpoints and the EndpointSlice of the Service ``kubernetes``."""
     port = {"name": "https", "port": port_number, "protocol": "TCP"}
     mark = {"endpointslice.kubernetes.io/skip-mirror": "true"}
     endpoints = {

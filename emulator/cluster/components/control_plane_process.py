@@ -98,7 +98,8 @@ def import_code() -> None:
 def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
     """The access to the API server of a component that is the user ``user``."""
     ca_pem = credentials.ca.read_text()
-    return KubeConfig(plan.server, ca_pem=ca_pem, token=credentials.token(user))
+    token, is_upstream = credentials.token(user), bool(plan.spec.kubernetes)
+    return KubeConfig(plan.server, ca_pem=ca_pem, token=token, is_upstream=is_upstream)
 
 
 def controlplane_config(

@@ -6,6 +6,7 @@ The scheduler and the controllers call the API server in-process; all other clie
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import functools
 from dataclasses import dataclass, field
@@ -27,7 +28,7 @@ from podwire.etcd.client.fence import fenced
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node.system_pods.manifests import SystemPod
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.topology import Topology
 
 
@@ -77,6 +79,15 @@ async def run_controlplane(
     ``local`` it serves without TLS, and through ``inside`` to the caller's process.  It first waits
     for the lock in etcd, and raises a group with LockLostError if another control plane takes over.
     """
+    async with holding_lock(config, env) as fenced_config:
+        await _run(fenced_config, env, listener, local, inside or InsideAccess())
+
+
+@contextlib.asynccontextmanager
+async def holding_lock(
+    config: ControlPlaneConfig, env: RoleEnv
+) -> AsyncIterator[ControlPlaneConfig]:
+    """Run the body with the lock in etcd, and with a configuration whose writes compare it."""
     api = config.apiserver
     async with EtcdClient(
         api.etcd_endpoints,
@@ -88,8 +99,52 @@ async def run_controlplane(
         # An embedded etcd stops with its cluster.
         async with lock.held(releases=not api.etcd_is_ours):
             api = dataclasses.replace(api, etcd_access=fenced(api.etcd_access, lock))
-            config = dataclasses.replace(config, apiserver=api)
-            await _run(config, env, listener, local, inside or InsideAccess())
+            yield dataclasses.replace(config, apiserver=api)
+
+
+class Readiness:
+    """Calls ``on_ready`` when each of the named daemons has reported that it is ready."""
+
+    def __init__(self, daemons: set[str], on_ready: Callable[[], None], env: RoleEnv) -> None:
+        self._pending = daemons
+        self._on_ready = on_ready
+        self._env = env
+
+    def env_of(self, name: str) -> RoleEnv:
+        """Return the environment of a daemon."""
+        return dataclasses.replace(self._env.child(name), on_ready=lambda _: self.report(name))
+
+    def report(self, name: str) -> None:
+        """Note that a daemon is ready."""
+        self._pending.discard(name)
+        if not self._pending:
+            self._on_ready()
+
+
+def controllers_config(
+    config: ControlPlaneConfig, plane: ControlPlane, connect: Callable[..., RestClient]
+) -> ControllersConfig:
+    """Return the settings of the controllers, which make their client with ``connect``."""
+    return ControllersConfig(
+        config.controllers,
+        cluster_dns=config.cluster_dns,
+        behavior=config.controller_behavior,
+        balancer_pool=config.balancer_pool,
+        balancer_mode=config.balancer_mode,
+        topology=config.topology,
+        network_routes=config.network.service_routes,
+        installs_ingress=config.addons.ingress,
+        storage_class=config.addons.storage_class,
+        signing_cert=config.signing_cert,
+        signing_key=config.signing_key,
+        nodes=NodeTimings(monitor_grace_s=config.not_ready_after_s),
+        # Kubelets measure with each heartbeat, so more often where these are.
+        autoscale_period_s=min(15.0, 0.3 * config.not_ready_after_s),
+        on_node_silent=functools.partial(config.network.node_silent, plane),
+        connect=connect,
+        controllers=config.controller_names,
+        not_emulated=config.apiserver.not_emulated,
+    )
 
 
 async def _run(
@@ -99,59 +154,29 @@ async def _run(
     local: socket.socket | None,
     inside: InsideAccess,
 ) -> None:
-    serving = asyncio.Event()
-    not_ready = {"controllers", "scheduler", *config.network.controllers}
-
-    def daemon_ready(name: str) -> None:
-        not_ready.discard(name)
-        if not not_ready:
-            env.ready(f"https://{config.apiserver.listen_host}:{config.apiserver.listen_port}")
-
-    def daemon_env(name: str) -> RoleEnv:
-        child = env.child(name)
-        return dataclasses.replace(child, on_ready=lambda _: daemon_ready(name))
-
+    api, serving = config.apiserver, asyncio.Event()
+    readiness = Readiness(
+        {"controllers", "scheduler", *config.network.controllers},
+        lambda: env.ready(f"https://{api.listen_host}:{api.listen_port}"),
+        env,
+    )
+    daemon_env = readiness.env_of
     api_env = dataclasses.replace(env.child("apiserver"), on_ready=lambda _: serving.set())
-    api = config.apiserver
     plane = ControlPlane(
         env, config.controllers, api.etcd_endpoints, api.etcd_access, serving=serving
     )
     async with asyncio.TaskGroup() as group:
         group.create_task(config.network.run(plane, daemon_env), name="controlplane.network")
-        group.create_task(
-            run_apiserver(config.apiserver, api_env, listener, inside, local), name="apiserver"
-        )
+        group.create_task(run_apiserver(api, api_env, listener, inside, local), name="apiserver")
         await serving.wait()
         if config.system_pods:
             from podwire.emulator.cluster.components.system_pods import install
 
             client = inside.client(config.admin or config.controllers)
             group.create_task(install(config.system_pods, client, env), name="system-pods")
+        controllers = controllers_config(config, plane, inside.client)
         group.create_task(
-            run_controllers(
-                ControllersConfig(
-                    config.controllers,
-                    cluster_dns=config.cluster_dns,
-                    behavior=config.controller_behavior,
-                    balancer_pool=config.balancer_pool,
-                    balancer_mode=config.balancer_mode,
-                    topology=config.topology,
-                    network_routes=config.network.service_routes,
-                    installs_ingress=config.addons.ingress,
-                    storage_class=config.addons.storage_class,
-                    signing_cert=config.signing_cert,
-                    signing_key=config.signing_key,
-                    nodes=NodeTimings(monitor_grace_s=config.not_ready_after_s),
-                    # Kubelets measure with each heartbeat, so more often where these are.
-                    autoscale_period_s=min(15.0, 0.3 * config.not_ready_after_s),
-                    on_node_silent=functools.partial(config.network.node_silent, plane),
-                    connect=inside.client,
-                    controllers=config.controller_names,
-                    not_emulated=api.not_emulated,
-                ),
-                daemon_env("controllers"),
-            ),
-            name="controllers",
+            run_controllers(controllers, daemon_env("controllers")), name="controllers"
         )
         group.create_task(
             run_scheduler(

@@ -197,7 +197,7 @@ def _relays(plan: ClusterPlan) -> tuple[Relay, ...]:
         plan.api_host,
         plan.api_port,
         "controlplane",
-        str(plan.api_socket),
+        "" if plan.spec.kubernetes else str(plan.api_socket),
         ip6=plan.spec.control_plane_ip6,
     )
     return (api_server, *etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints))

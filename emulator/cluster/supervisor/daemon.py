@@ -37,6 +37,7 @@ from podwire.emulator.cluster.supervisor.process_faults import (
     reset_connections,
     resume,
 )
+from podwire.emulator.cluster.supervisor.signals import signal_component
 from podwire.emulator.cluster.supervisor.slowness import slow_down
 from podwire.emulator.cluster.supervisor.startup import Start
 from podwire.emulator.cluster.supervisor.status_document import status_document
@@ -367,8 +368,7 @@ class Supervisor:
                 if state.pid and state.fault:
                     kill_with_programs(state.pid)
                 elif state.pid:
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(state.pid, signal.SIGKILL)
+                    signal_component(state.pid, signal.SIGKILL)
         nodes = [node.spec.name for node in self.plan.nodes]
         for group in ([LAPTOP, *nodes], ["controlplane"], SPANNING_ROLES, ["etcd"]):
             await self.end_processes(

@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 _LASTING: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EACCES})
 # An HTTP parser quotes invalid input in its error; the log has only the beginning.
 MAX_HTTP_ERROR_CHARS: Final = 120
+LOG_FORMAT: Final = logging.Formatter(
+    "%(asctime)s.%(msecs)03d %(levelname).1s %(name)s: %(message)s", "%H:%M:%S"
+)
 
 
 def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
@@ -40,11 +43,7 @@ def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
     Returns the component's logger.
     """
     handler = logging.StreamHandler(sys.stderr) if path is None else LogFile(path)
-    handler.setFormatter(
-        logging.Formatter(
-            "%(asctime)s.%(msecs)03d %(levelname).1s %(name)s: %(message)s", "%H:%M:%S"
-        )
-    )
+    handler.setFormatter(LOG_FORMAT)
     handler.addFilter(_shorten_http_errors)
     root = logging.getLogger()
     root.handlers[:] = [handler]

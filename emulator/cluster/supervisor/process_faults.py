@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import signal
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.supervisor.signals import signal_component
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.net.faults import CRASH, HANG
@@ -36,6 +36,7 @@ async def begin_fault(kind: str, pid: int, control_socket: Path) -> frozenset[in
         # A node's kernel resets its connections before it dies.
         await _call(control_socket, NodeClient.crash)
     # The node stops first, so that it neither sees its programs die nor sends their last packets.
+    signal_component(pid, signal.SIGSTOP)
     freezer.stop_process(pid)
     with freezer.networks_of(pid) as networks:
         frozen = freezer.stopped_in(networks)
@@ -44,8 +45,7 @@ async def begin_fault(kind: str, pid: int, control_socket: Path) -> frozenset[in
         else:
             freezer.kill(networks)
     if kind == CRASH:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+        signal_component(pid, signal.SIGKILL)
     return frozen
 
 
@@ -53,15 +53,14 @@ def resume(pid: int, frozen: Collection[int] = ()) -> None:
     """Continue a process that hangs, and its real programs except for the ``frozen`` ones."""
     with freezer.networks_of(pid) as networks:
         freezer.thaw(networks, keep=frozen)
-    os.kill(pid, signal.SIGCONT)
+    signal_component(pid, signal.SIGCONT)
 
 
 def kill_with_programs(pid: int) -> None:
     """Kill a stopped process and its real programs, which cannot handle another signal."""
     with freezer.networks_of(pid) as networks:
         freezer.kill(networks)
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGKILL)
+    signal_component(pid, signal.SIGKILL)
 
 
 async def reset_connections(

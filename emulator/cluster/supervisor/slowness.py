@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
 import signal
 from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.supervisor.signals import signal_component
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,12 +25,10 @@ async def slow_down(pid_of: Callable[[], int], pause_s: float) -> None:
     while True:
         pid = pid_of()
         if pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGSTOP)
+            signal_component(pid, signal.SIGSTOP)
             try:
                 await asyncio.sleep(pause_s)
             finally:
                 if pid_of() == pid:
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(pid, signal.SIGCONT)
+                    signal_component(pid, signal.SIGCONT)
         await asyncio.sleep(max(MIN_RUN_S, pause_s * RUNS_FOR))

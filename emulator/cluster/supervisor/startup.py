@@ -125,6 +125,9 @@ class Start:
         begun = [self._planned[name] for name in self._plan.roles if name != "etcd"]
         for state in begun:
             self._spawn(state)
+        # The real control plane takes seconds, in which nodes would only lengthen their backoff.
+        if self._plan.spec.kubernetes and not await self._until_ready(begun):
+            return
         if machines is not None and not await self._until_joined(machines):
             return
         clock = asyncio.get_running_loop().time

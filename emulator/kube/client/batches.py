@@ -57,7 +57,7 @@ class BatchingClient(RestClient):
         # Each belongs to a pod's worker that waits for it, so there are no more than of those.
         self._writes: deque[_Write] = deque()
         self._sending: asyncio.Task[None] | None = None
-        self._has_batches = True
+        self._has_batches = not config.is_upstream
 
     async def close(self) -> None:
         """See ``RestClient``."""

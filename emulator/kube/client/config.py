@@ -29,7 +29,8 @@ class KubeConfig:
 
     ``server`` is a URL (``https://127.0.0.101:6443``).  Token, client certificate, both or
     neither may be given; neither is ever printed.  ``tls_server_name`` overrides the
-    name checked in the certificate.
+    name checked in the certificate.  With ``is_upstream``, the server is known to be the real one,
+    so clients do not try Podwire's requests for batches and heartbeats.
     """
 
     server: str
@@ -40,6 +41,7 @@ class KubeConfig:
     tls_server_name: str = ""
     insecure_skip_tls_verify: bool = False
     namespace: str = "default"
+    is_upstream: bool = False
 
     @classmethod
     def from_file(cls, path: str | os.PathLike[str], context: str = "") -> KubeConfig:

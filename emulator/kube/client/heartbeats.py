@@ -91,6 +91,8 @@ class KubeletClient(BatchingClient):
 
     async def renew(self, node: str, patch: Mapping[str, Any]) -> bool:
         """Patch the node's Lease; after False the caller has to do it by ``patch``."""
+        if self.config.is_upstream:
+            return False
         if self._usual:
             self._usual -= 1
             return False

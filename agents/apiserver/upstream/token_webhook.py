@@ -1,0 +1,56 @@
+"""Tells the real API server whose token a node's program has sent.
+
+These tokens are signed instead of listed (``rbac/component_tokens.py``), because nodes come and go.
+The server needs no credentials of its own client: it only confirms a token that the caller already
+has, as the API server does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+
+from podwire.agents.apiserver.authentication.authenticator import user_object
+from podwire.agents.apiserver.daemon import tls_context
+from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
+from podwire.emulator.kube.apimachinery.objects import dig
+
+if TYPE_CHECKING:
+    import socket
+
+    from podwire.agents.apiserver.config import ApiServerConfig
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+
+def review(request: Object, tokens: ComponentTokens) -> Object:
+    """Return the response to a TokenReview."""
+    token = dig(request, "spec", "token")
+    user = tokens.user(token.encode(errors="replace")) if isinstance(token, str) else None
+    status: Object = {"authenticated": user is not None}
+    if user is not None:
+        status["user"] = user_object(user)
+    return {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "status": status}
+
+
+async def run_token_webhook(config: ApiServerConfig, listener: socket.socket) -> None:
+    """Serve until cancelled, with the API server's own certificate."""
+    tokens = ComponentTokens(config.component_key, None)
+
+    async def handle(request: web.BaseRequest) -> web.Response:
+        try:
+            body = await request.json()
+        except ValueError:
+            body = None
+        if not isinstance(body, dict):
+            raise web.HTTPBadRequest(text="expected a TokenReview\n")
+        return web.json_response(review(body, tokens))
+
+    runner = web.ServerRunner(web.Server(handle, access_log=None), shutdown_timeout=0.1)
+    await runner.setup()
+    try:
+        await web.SockSite(runner, listener, ssl_context=tls_context(config)).start()
+        await asyncio.Event().wait()
+    finally:
+        await runner.cleanup()

@@ -1,0 +1,175 @@
+"""Creates the objects that Podwire's nodes and add-ons need in the real API server."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.apiserver.rbac.core.defaults import (
+    AUTHENTICATED,
+    cluster_role_bindings,
+    cluster_roles,
+)
+from podwire.agents.apiserver.registry.bootstrap import PERIOD_S, api_endpoints
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.objects import is_true, items, name_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import (
+    CLUSTERROLEBINDINGS,
+    CLUSTERROLES,
+    DEFINITIONS,
+    ENDPOINTS,
+    ENDPOINTSLICES,
+    SERVICEACCOUNTS,
+)
+from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from podwire.agents.apiserver.config import ApiServerConfig
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
+
+POLL_S: Final = 0.1
+RETRY_S: Final = 0.5
+# Without --rbac, this ClusterRoleBinding lets every authenticated user do everything.
+ALLOW_ALL: Final = "podwire:allow-all"
+_RBAC: Final = "rbac.authorization.k8s.io"
+
+
+async def until_serving(client: RestClient) -> None:
+    """Return when the API server reports that it is ready."""
+    while True:
+        try:
+            if (await client.raw("GET", "/readyz")).status == 200:
+                return
+        except ApiUnreachableError:
+            pass
+        await asyncio.sleep(POLL_S)
+
+
+async def until_pods_are_accepted(client: RestClient) -> None:
+    """Return when the controller manager has created the account that admission gives to pods."""
+    while True:
+        try:
+            await client.get(SERVICEACCOUNTS, "default", "default")
+        except (ApiError, ApiUnreachableError):
+            await asyncio.sleep(POLL_S)
+        else:
+            return
+
+
+async def until_done(step: Callable[[], Awaitable[None]], what: str, log: logging.Logger) -> None:
+    """Repeat a step until the API server has accepted all of it."""
+    logged = ""
+    while True:
+        try:
+            await step()
+        except (ApiError, ApiUnreachableError) as error:
+            if str(error) != logged:
+                log.log(level_of(error), "cannot create %s yet: %s", what, error)
+            logged = str(error)
+            await asyncio.sleep(RETRY_S)
+        else:
+            return
+
+
+async def write_permissions(client: RestClient, config: ApiServerConfig) -> None:
+    """Give the nodes' programs their roles, and everyone all permissions unless RBAC is on."""
+    if not config.rbac:
+        await _create(client, CLUSTERROLEBINDINGS, _allow_all())
+        return
+    try:
+        await client.delete(CLUSTERROLEBINDINGS, "", ALLOW_ALL)
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+    # Upstream creates the default roles itself.
+    for role in cluster_roles(config.accounts):
+        if name_of(role) in config.accounts:
+            await _ensure(client, CLUSTERROLES, role, ("rules",))
+    for binding in cluster_role_bindings(config.accounts):
+        if name_of(binding) in config.accounts:
+            await _create(client, CLUSTERROLEBINDINGS, binding)
+
+
+def _allow_all() -> Object:
+    return {
+        "apiVersion": f"{_RBAC}/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": ALLOW_ALL},
+        "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"apiGroup": _RBAC, "kind": "Group", "name": AUTHENTICATED}],
+    }
+
+
+async def write_definitions(client: RestClient, config: ApiServerConfig) -> None:
+    """Create the missing CustomResourceDefinitions; return when they are served."""
+    wanted = (*config.definitions, *config.default_definitions, *METALLB_DEFINITIONS)
+    for definition in wanted:
+        await _create(client, DEFINITIONS, _without_status(definition))
+    for name in map(name_of, wanted):
+        await _until_established(client, name)
+
+
+async def _until_established(client: RestClient, name: str) -> None:
+    while True:
+        definition = await client.get(DEFINITIONS, "", name)
+        # One whose names a user's definition has taken must not keep the cluster from starting.
+        is_rejected = any(
+            each["type"] == "NamesAccepted" and each["status"] == "False"
+            for each in items(definition, "status", "conditions")
+        )
+        if is_true(definition, "Established") or is_rejected:
+            return
+        await asyncio.sleep(POLL_S)
+
+
+def _without_status(obj: Mapping[str, Any]) -> Object:
+    return {key: value for key, value in obj.items() if key != "status"}
+
+
+async def write_endpoints(client: RestClient, config: ApiServerConfig) -> None:
+    """Point the Service ``kubernetes`` at the API server's emulated address."""
+    endpoints, endpoint_slice = api_endpoints(config.advertise_ip, config.advertise_port)
+    for resource, wanted in ((ENDPOINTS, endpoints), (ENDPOINTSLICES, endpoint_slice)):
+        obj = {**wanted.obj, "apiVersion": resource.api_version, "kind": resource.kind}
+        obj["metadata"] = {**obj["metadata"], "namespace": wanted.namespace}
+        await _ensure(client, resource, obj, wanted.own)
+
+
+async def keep_endpoints(client: RestClient, config: ApiServerConfig, log: logging.Logger) -> None:
+    """Restore those endpoints periodically, as upstream's reconciler does, until cancelled."""
+    while True:
+        await asyncio.sleep(PERIOD_S)
+        try:
+            await write_endpoints(client, config)
+        except (ApiError, ApiUnreachableError) as error:
+            log.debug("cannot reconcile the kubernetes Service: %s", error)
+
+
+async def _create(client: RestClient, resource: Resource, obj: Object) -> None:
+    try:
+        await client.create(resource, obj)
+    except ApiError as error:
+        if not error.is_already_exists:
+            raise
+
+
+async def _ensure(
+    client: RestClient, resource: Resource, obj: Object, own: tuple[str, ...]
+) -> None:
+    """Create an object, or restore its fields ``own``."""
+    namespace, name = obj["metadata"].get("namespace", ""), name_of(obj)
+    try:
+        found = await client.get(resource, namespace, name)
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        await _create(client, resource, obj)
+        return
+    if any(found.get(key) != obj[key] for key in own):
+        await client.patch(resource, namespace, name, {key: obj[key] for key in own})

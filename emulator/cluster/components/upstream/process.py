@@ -1,0 +1,155 @@
+"""The process of the component ``controlplane`` in a cluster with ``--kubernetes``."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import os
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.upstream.token_webhook import run_token_webhook
+from podwire.agents.controllers import run_controllers
+from podwire.agents.pod_network import ControlPlane
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.components.control_plane_process import controlplane_config
+from podwire.emulator.cluster.components.controlplane import (
+    Readiness,
+    controllers_config,
+    holding_lock,
+)
+from podwire.emulator.cluster.components.system_pods import install
+from podwire.emulator.cluster.components.upstream import bootstrap, commands
+from podwire.emulator.cluster.components.upstream.files import write_files
+from podwire.emulator.cluster.components.upstream.programs import Program
+from podwire.emulator.cluster.state.credentials import Credentials
+from podwire.emulator.host.server_programs import find_server_programs
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
+from podwire.emulator.kube.client.rest import RestClient
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+    from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
+
+# Podwire's controllers that stand for add-ons and cloud providers; upstream has all the others.
+ADD_ON_CONTROLLERS: Final = (
+    "clusterdns",
+    "loadbalancer",
+    "announcer",
+    "ingress",
+    "gateway",
+    "persistentvolume",
+    "podcidr",
+    "sctp",
+    "notemulated",
+)
+
+
+async def run(plan: ClusterPlan, env: RoleEnv) -> None:
+    """Run the real control plane of this cluster until cancelled."""
+    # The supervisor's faults signal this group, so that they reach the three programs.
+    os.setpgid(0, 0)
+    credentials = Credentials.read(plan.pki)
+    config = controlplane_config(plan, credentials)
+    assert config.admin is not None
+    # Like other add-ons that manage CRDs and roles, Podwire's controllers are administrators.
+    config = dataclasses.replace(
+        config, controllers=config.admin, controller_names=ADD_ON_CONTROLLERS
+    )
+    async with (
+        holding_lock(config, env) as fenced,
+        RestClient(config.controllers, user_agent="podwire") as client,
+        asyncio.TaskGroup() as group,
+    ):
+        await _ControlPlane(plan, fenced, credentials, env, client, group).start()
+
+
+class _ControlPlane:
+    """The steps of the start; whatever they start runs in ``group``."""
+
+    def __init__(
+        self,
+        plan: ClusterPlan,
+        config: ControlPlaneConfig,
+        credentials: Credentials,
+        env: RoleEnv,
+        client: RestClient,
+        group: asyncio.TaskGroup,
+    ) -> None:
+        self._plan = plan
+        self._config = config
+        self._credentials = credentials
+        self._env = env
+        self._client = client
+        self._group = group
+        self._has_started = asyncio.Event()
+
+    async def start(self) -> None:
+        plan, config, env = self._plan, self._config, self._env
+        programs = find_server_programs(plan.spec.kubernetes)
+        files = write_files(plan, self._credentials, self._start_token_webhook())
+
+        self._start_program(programs.apiserver, commands.apiserver_flags(plan, files))
+        await bootstrap.until_serving(self._client)
+        await self._write_first_objects()
+        self._start_program(
+            programs.controller_manager, commands.controller_manager_flags(plan, files)
+        )
+        self._start_program(programs.scheduler, commands.scheduler_flags(files))
+
+        readiness = Readiness(
+            {"accounts", "controllers", *config.network.controllers}, self._report_ready, env
+        )
+        self._start_add_ons(readiness)
+        await bootstrap.until_pods_are_accepted(self._client)
+        readiness.report("accounts")
+
+    def _report_ready(self) -> None:
+        self._has_started.set()
+        self._env.ready(self._plan.server)
+
+    def _start_token_webhook(self) -> str:
+        """Return its URL."""
+        host = self._plan.api_host
+        try:
+            listener = listen_tcp(host, 0, guard=FOR_ALL)
+        except OSError as error:
+            raise UsageError(f"cannot listen on {host}: {error.strerror}") from None
+        serving = run_token_webhook(self._config.apiserver, listener)
+        self._group.create_task(serving, name="upstream.tokens")
+        return f"https://{host}:{listener.getsockname()[1]}"
+
+    def _start_program(self, path: Path, flags: Mapping[str, object]) -> None:
+        program = Program(commands.command_line(path, flags), self._plan.log(path.name), self._env)
+        self._group.create_task(program.run(self._has_started), name=program.name)
+
+    async def _write_first_objects(self) -> None:
+        api, log = self._config.apiserver, self._env.log
+        steps = {
+            "the permissions": bootstrap.write_permissions,
+            "the endpoints of the kubernetes Service": bootstrap.write_endpoints,
+            "the definitions": bootstrap.write_definitions,
+        }
+        for what, write in steps.items():
+            await bootstrap.until_done(functools.partial(write, self._client, api), what, log)
+        keeping = bootstrap.keep_endpoints(self._client, api, log)
+        self._group.create_task(keeping, name="upstream.endpoints")
+
+    def _start_add_ons(self, readiness: Readiness) -> None:
+        config, env, group = self._config, self._env, self._group
+        api, serving = config.apiserver, asyncio.Event()
+        serving.set()
+        plane = ControlPlane(env, config.controllers, api.etcd_endpoints, api.etcd_access, serving)
+        group.create_task(config.network.run(plane, readiness.env_of), name="controlplane.network")
+        if config.system_pods:
+            client = RestClient(config.controllers, user_agent="podwire")
+            group.create_task(install(config.system_pods, client, env), name="system-pods")
+        controllers = controllers_config(config, plane, RestClient)
+        group.create_task(
+            run_controllers(controllers, readiness.env_of("controllers")), name="controllers"
+        )

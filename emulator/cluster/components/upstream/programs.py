@@ -1,0 +1,133 @@
+"""Runs one program of the real control plane, restarts it when it exits, and writes its log."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.log_file import LogFile
+from podwire.emulator.cluster.supervisor.process import LOG_FORMAT
+from podwire.emulator.host.linux import calls
+from podwire.emulator.host.watched_process import how_ended
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.host.role import RoleEnv
+
+RESTART: Final = BackoffPolicy(0.5, 10.0)
+# The backoff is reset for a program that ran this long.
+STABLE_AFTER_S: Final = 30.0
+# Longer lines, such as dumps of whole objects, are left out of the log.
+MAX_LINE_BYTES: Final = 64 * 1024
+# How much of a program's last line an error quotes.
+MAX_QUOTED_CHARS: Final = 300
+# The variables that tune Go's runtime.  All others are withheld: a proxy or KUBECONFIG of the
+# user's shell would send the programs elsewhere.
+_PASSED_VARIABLES: Final = ("GOGC", "GOMAXPROCS", "GOMEMLIMIT", "TZ", "ZONEINFO")
+# klog's header: the level, date, time and thread.  The source position stays in the text.
+_KLOG_HEADER: Final = re.compile(r"([IWEF])\d{4} [\d:.]+ +\d+ ")
+_LEVELS: Final = {
+    "I": logging.INFO,
+    "W": logging.WARNING,
+    "E": logging.ERROR,
+    "F": logging.CRITICAL,
+}
+
+
+def parse_line(line: str) -> tuple[int, str]:
+    """Return the level and the text of a line; one without klog's header is an error."""
+    header = _KLOG_HEADER.match(line)
+    if header is None:
+        return logging.ERROR, line
+    return _LEVELS[header[1]], line[header.end() :]
+
+
+class Program:
+    """A child process that never outlives this one."""
+
+    def __init__(self, argv: Sequence[str], log_file: Path, env: RoleEnv) -> None:
+        self.name = Path(argv[0]).name
+        self._argv = argv
+        self._log_file = log_file
+        self._env = env
+        self._last_error = ""
+
+    async def run(self, has_started: asyncio.Event) -> None:
+        """Keep the program running until cancelled.
+
+        Raises UsageError if it exits with an error before the control plane ``has_started``, since
+        a taken port or an unknown flag would make it exit again.
+        """
+        backoff, clock = Backoff(RESTART), self._env.clock
+        with contextlib.closing(LogFile(self._log_file, outputs=())) as log:
+            log.setFormatter(LOG_FORMAT)
+            while True:
+                began_at = clock.monotonic()
+                code = await self._run_once(log)
+                problem = f"{self.name} exited ({how_ended(code)})"
+                if code > 0 and self._last_error:
+                    problem += f": {self._last_error[:MAX_QUOTED_CHARS]}"
+                if code > 0 and not has_started.is_set():
+                    raise UsageError(problem)
+                if clock.monotonic() - began_at >= STABLE_AFTER_S:
+                    backoff.reset()
+                wait_s = backoff.next_delay_s()
+                self._env.log.warning("%s; restarting in %.1f s", problem, wait_s)
+                await asyncio.sleep(wait_s)
+
+    async def _run_once(self, log: LogFile) -> int:
+        """Return the exit code, which is negative for a signal."""
+        self._last_error = ""
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *self._argv,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                env={name: os.environ[name] for name in _PASSED_VARIABLES if name in os.environ},
+                preexec_fn=functools.partial(_die_with_parent, os.getpid()),
+                limit=MAX_LINE_BYTES,
+            )
+        except OSError as error:
+            raise UsageError(f"cannot run {self._argv[0]}: {error.strerror}") from None
+        try:
+            assert process.stdout is not None
+            await self._copy_output(process.stdout, log)
+            return await process.wait()
+        finally:
+            # All its state is in etcd, and an orderly stop of the API server takes up to a minute.
+            if process.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    process.kill()
+                await process.communicate()
+
+    async def _copy_output(self, output: asyncio.StreamReader, log: LogFile) -> None:
+        while True:
+            try:
+                line = await output.readline()
+            except ValueError:
+                line = b"(a line is too long for this log)"
+            if not line:
+                return
+            level, text = parse_line(line.decode(errors="replace").rstrip())
+            if level >= logging.ERROR and text:
+                self._last_error = text
+            log.handle(logging.LogRecord(self.name, level, "", 0, text, None, None))
+
+
+def _die_with_parent(parent: int) -> None:
+    """Run in the child, before it becomes the program."""
+    calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:
+        os._exit(128 + signal.SIGKILL)

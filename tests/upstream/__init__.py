@@ -1,0 +1,1 @@
+"""Clusters with the real control plane; PODWIRE_TEST_KUBERNETES selects its version."""
