@@ -102,6 +102,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "try nearby runs",
     )
     group.addoption(
+        "--podwire-kubernetes",
+        metavar="DIRECTORY",
+        help="run the real control plane of this directory in all clusters in real time, except "
+        "those with their own argument kubernetes",
+    )
+    group.addoption(
         "--podwire-as-kind",
         action="store_true",
         help="replace kind with 'podwire kind' for tests that create clusters with kind",
@@ -109,7 +115,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the marker, and put ``podwire kind`` on PATH for ``--podwire-as-kind``."""
+    """Register the marker, and apply the options that concern the whole run."""
     config.addinivalue_line("markers", MARKER)
     if (count := config.getoption("--podwire-explore")) is not None and count < 1:
         raise pytest.UsageError(f"--podwire-explore: expected a positive integer, got {count}")
@@ -117,6 +123,10 @@ def pytest_configure(config: pytest.Config) -> None:
         from podwire.emulator.testing.plugin.replay import replay_of
 
         replay_of(config)  # validates the file
+    if config.getoption("--podwire-kubernetes"):
+        from podwire.emulator.testing.plugin.kubernetes_option import apply_option
+
+        apply_option(config)
     if config.getoption("--podwire-as-kind"):
         folder = tempfile.mkdtemp(prefix="podwire-kind-")
         config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))

@@ -10,6 +10,7 @@ import os
 import signal
 import sys
 import threading
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import suggesting_for
@@ -30,6 +31,7 @@ from podwire.emulator.cluster.state.stored import (
 from podwire.emulator.cluster.supervisor.helper import Helper
 from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.cluster.supervisor.zygote import start_zygote
+from podwire.emulator.host.server_programs import version_in
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 
@@ -79,8 +81,10 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
             return resume(directory, request)
         last = read_record(directory.path)
         loopback_range = directory.claim_range(None if last is None else last.loopback_range)
-        write_record(directory.path, Record(request, loopback_range))
-        return make_plan(spec, directory.path, loopback_range, directory.sockets)
+        version = version_in(spec.kubernetes)
+        write_record(directory.path, Record(request, loopback_range, version))
+        plan = make_plan(spec, directory.path, loopback_range, directory.sockets)
+        return replace(plan, kubernetes_version=version)
 
 
 @contextlib.contextmanager
@@ -345,12 +349,17 @@ async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:
 
 async def _lock_etcd(plan: ClusterPlan) -> None:
     """Take the lock for the control plane, before a node can write to another cluster's etcd."""
-    from podwire.emulator.cluster.components.control_plane_lock import ControlPlaneLock, holder_of
+    from podwire.emulator.cluster.components.control_plane_lock import (
+        ControlPlaneLock,
+        holder_of,
+        reject_foreign_data,
+    )
     from podwire.etcd.client import EtcdClient, EtcdError
 
     where = f"etcd at {','.join(plan.etcd_endpoints)}"
     try:
         async with EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as client:
+            await reject_foreign_data(client)
             lock = ControlPlaneLock(client, holder_of(plan), logging.getLogger(__name__))
             holder = await lock.try_acquire()
     except EtcdError as error:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import errno
+import functools
 import os
-import platform
 import re
-import subprocess
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 
 NAMES: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+# The minor versions that the tests run.
+OLDEST_MINOR: Final = 30
+NEWEST_MINOR: Final = 34
 # Where the programs may be: the directory itself, a conda prefix, and the server archive's top
 # directory.
 _FOLDERS: Final = (".", "bin", "server/bin")
@@ -22,10 +24,13 @@ _SOURCES: Final = (
 )
 # A program of 100 MB can take long to load from a cold disk.
 _VERSION_TIMEOUT_S: Final = 60
+# The programs of a few versions; running one takes a tenth of a second.
+_MAX_CACHED: Final = 32
 # How much of a program's unexpected output a message quotes.
 _MAX_QUOTED: Final = 200
+VERSION: Final = re.compile(r"1\.[0-9]{1,4}\.[0-9]{1,4}")
 # Distributions append their own suffix, as in v1.31.2-eks-7f9249a.
-_VERSION: Final = re.compile(r"^Kubernetes v(1\.[0-9]{1,4}\.[0-9]{1,4})(?:[-+]\S*)?$", re.MULTILINE)
+_VERSION_LINE: Final = rf"(?m)^Kubernetes v({VERSION.pattern})(?:[-+]\S*)?$"
 
 
 class ServerPrograms(NamedTuple):
@@ -51,17 +56,23 @@ def find_server_programs(directory: str | os.PathLike[str]) -> ServerPrograms:
     """Find the programs, and run each to learn its version; raises UsageError."""
     try:
         folder = _folder_with_programs(Path(directory))
-        versions = {name: _version_of(folder / name) for name in NAMES}
+        versions = {name: _version_of(folder / name, _stamp(folder / name)) for name in NAMES}
         version = common_version(versions)
+        check_supported(version)
     except UsageError as error:
         raise UsageError(f"kubernetes: {os.fspath(directory)}: {error}") from None
     apiserver, controller_manager, scheduler = (folder / name for name in NAMES)
     return ServerPrograms(apiserver, controller_manager, scheduler, version)
 
 
+def version_in(directory: str) -> str:
+    """Return the version of a directory's programs, or "" without a directory."""
+    return directory and find_server_programs(directory).version
+
+
 def parse_version(name: str, output: str) -> str:
     """Return the version in the output of ``NAME --version``; raises UsageError."""
-    if found := _VERSION.search(output):
+    if found := re.search(_VERSION_LINE, output):
         return found[1]
     raise UsageError(
         f"'{name} --version' printed {output.strip()[:_MAX_QUOTED]!r}, not a version such as "
@@ -75,6 +86,25 @@ def common_version(versions: dict[str, str]) -> str:
         listed = ", ".join(f"{name} {version}" for name, version in versions.items())
         raise UsageError(f"the versions differ ({listed}); use the programs of one release")
     return versions[NAMES[0]]
+
+
+def check_supported(version: str) -> None:
+    """Raise UsageError for a version that cannot work."""
+    if minor_of(version) < OLDEST_MINOR:
+        raise UsageError(
+            f"Kubernetes {version} is too old: it lacks APIs and flags that Podwire needs; use "
+            f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
+        )
+
+
+def untested_warning(version: str) -> str:
+    """Return the warning for a version that is newer than the tested ones, or else ""."""
+    if minor_of(version) <= NEWEST_MINOR:
+        return ""
+    return (
+        f"Kubernetes {version} is untested, and may fail to start or to work with Podwire's nodes; "
+        f"the tested versions are 1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
+    )
 
 
 def _folder_with_programs(directory: Path) -> Path:
@@ -105,7 +135,20 @@ def _folder_with_programs(directory: Path) -> Path:
     raise UsageError(f"found no {', '.join(missing[best])} {where}. {_SOURCES}")
 
 
-def _version_of(program: Path) -> str:
+def _stamp(program: Path) -> tuple[int, ...]:
+    """Return what changes when a file is replaced or edited."""
+    try:
+        found = program.stat()
+    except OSError as error:
+        raise UsageError(f"cannot read {program.name}: {error.strerror}") from None
+    return found.st_dev, found.st_ino, found.st_size, found.st_ctime_ns
+
+
+@functools.lru_cache(_MAX_CACHED)
+def _version_of(program: Path, stamp: tuple[int, ...]) -> str:
+    """Run a program for its version; ``stamp`` only keeps the cache current."""
+    import subprocess  # a start with the built-in control plane does not need it
+
     try:
         result = subprocess.run(
             [program, "--version"],
@@ -138,17 +181,17 @@ def _version_of(program: Path) -> str:
 
 
 def _why_it_cannot_run(program: Path, error: OSError) -> str:
-    if error.errno == errno.EACCES:
+    if isinstance(error, PermissionError):
         return (
             f"{program.name} is not executable; add the permission with 'chmod +x', or move the "
             "directory off a file system that is mounted with noexec"
         )
-    if error.errno == errno.ENOEXEC:
+    if linux.errno_of(error) == linux.ENOEXEC:
         return (
             f"{program.name} is built for another architecture, or is not a program; use the "
-            f"build for Linux on {platform.machine()}"
+            f"build for Linux on {os.uname().machine}"
         )
-    if error.errno == errno.ENOENT:
+    if isinstance(error, FileNotFoundError):
         return (
             f"{program.name} needs an interpreter or a dynamic loader that this host does not "
             "have; use the program of a Kubernetes release"

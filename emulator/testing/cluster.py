@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Literal
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.spec.options import ClusterOptions
-from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.blocks import check_switches
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
+from podwire.emulator.testing.default_control_plane import choose_kubernetes
 from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
             system_pods=bool(system_pods),
             timings=timings,
             images=images,
-            kubernetes=None if kubernetes is None else absolute_directory(kubernetes),
+            kubernetes=choose_kubernetes(kubernetes, time),
         )
         super().__init__(file, options, time)
 

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Self
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
+from podwire.emulator.host.server_programs import untested_warning
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import reject_plain_with
-from podwire.emulator.testing.connection import Connection
+from podwire.emulator.testing.connection import Connection, show_warning
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
 
@@ -77,6 +78,7 @@ class ClusterLifecycle:
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
         self._dns_answers = False
         await self._machines.start()
+        self._warn_about_version()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -107,6 +109,7 @@ class ClusterLifecycle:
         """
         self._is_stopping = False
         self._processes().start_now(outlive=outlive)
+        self._warn_about_version()
         return self
 
     def begin(self) -> bool:
@@ -139,6 +142,12 @@ class ClusterLifecycle:
         """
         self._is_stopping = True
         self._processes().stop_now()
+
+    def _warn_about_version(self) -> None:
+        """Repeat the warning of ``podwire up``, whose output is not shown."""
+        control_plane = self._machines.initial_status["controlplane"]
+        if "kubernetes" in control_plane and (text := untested_warning(control_plane["version"])):
+            show_warning(text, RuntimeWarning)
 
     def _processes(self) -> Processes:
         if not isinstance(self._machines, Processes):

@@ -16,11 +16,16 @@ if TYPE_CHECKING:
 
 
 def show_api_warning(path: str, text: str) -> None:
-    """Show a warning of the API server; ``-W error`` must not fail a write that has succeeded."""
+    """Show a warning of the API server."""
+    show_warning(f"{path}: {text}", UserWarning)
+
+
+def show_warning(text: str, category: type[Warning]) -> None:
+    """Show a warning; ``-W error`` must not fail a write or a start that has succeeded."""
     try:
-        warnings.warn(f"{path}: {text}", UserWarning, stacklevel=1)
-    except UserWarning as warning:
-        warnings.showwarning(warning, UserWarning, __file__, 0)
+        warnings.warn(text, category, stacklevel=1)
+    except category as warning:
+        warnings.showwarning(warning, category, __file__, 0)
 
 
 class Connection:

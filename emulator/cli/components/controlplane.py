@@ -14,7 +14,11 @@ from podwire.emulator.cli.components.foreground import (
     join_cluster,
     run_in_terminal,
 )
-from podwire.emulator.cluster.supervisor.status_document import ip6_field, range_fields
+from podwire.emulator.cluster.supervisor.status_document import (
+    control_plane_fields,
+    ip6_field,
+    range_fields,
+)
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -99,6 +103,7 @@ def status_of(plan: ClusterPlan) -> dict[str, Any]:
         **ip6_field(spec.control_plane_ip6),
         "underlay": plan.api_host,
         "server": plan.server,
+        **control_plane_fields(plan),
         "pid": os.getpid(),
         "network": spec.network.name,
         **range_fields(spec),

@@ -29,6 +29,7 @@ from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.spec.request import Request
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.state.switches import switch_of
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S
 from podwire.emulator.cluster.supervisor.process import run_component
@@ -84,6 +85,7 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
     )
     with name_file_in_errors(args.file):
         spec = request.spec()
+    _reject_real_control_plane(spec.name)
     if overlap := pool_overlap(spec):
         print(f"podwire: warning: {overlap}", file=sys.stderr, flush=True)
     plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
@@ -91,6 +93,16 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
         host, port = _server(args.server, plan.api_port)
         plan = dataclasses.replace(plan, api_host=host, api_port=port)
     return plan
+
+
+def _reject_real_control_plane(name: str) -> None:
+    """Raise UsageError if the directory belongs to a cluster of ``podwire up --kubernetes``."""
+    record = read_record(cluster_directory(name))
+    if record is not None and record.request.kubernetes:
+        raise UsageError(
+            f"cluster {name!r} has a real control plane (--kubernetes), so its components cannot "
+            "run separately; give this one another name with --cluster"
+        )
 
 
 @contextlib.contextmanager

@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.real_time import has_real_time
+from podwire.emulator.cluster.client.control_plane_checks import (
+    given_control_plane,
+    stored_control_planes,
+)
 from podwire.emulator.cluster.client.machine_checks import clusters, real_programs
+from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
 
 if TYPE_CHECKING:
     import argparse
@@ -17,7 +22,12 @@ WIDTH: Final = 25
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """It has no options."""
+    parser.add_argument(
+        "--kubernetes",
+        metavar="DIR",
+        help="also check the programs of a real control plane in this directory (default: only "
+        "those of stored clusters)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -25,9 +35,20 @@ def run(args: argparse.Namespace) -> int:
     print("Clusters")
     is_well = _print(clusters())
     if has_real_time():
+        is_well &= _print_control_planes(args.kubernetes)
         print("\nReal programs in pods: podwire join, podwire run, real images")
         _print(real_programs())
     return 0 if is_well else 1
+
+
+def _print_control_planes(directory: str | None) -> bool:
+    """Check the given directory and those of stored clusters; False if one cannot be used."""
+    findings = [*stored_control_planes()]
+    if directory:
+        findings.insert(0, given_control_plane(absolute_directory(directory)))
+    if findings:
+        print("\nReal control planes: podwire up --kubernetes")
+    return _print(findings)
 
 
 def _print(findings: Iterable[CheckResult]) -> bool:

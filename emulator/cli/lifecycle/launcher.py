@@ -33,6 +33,7 @@ from podwire.emulator.cluster.state.stored import (
 from podwire.emulator.cluster.supervisor.capacity import find_capacity, shortage
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
 from podwire.emulator.cluster.supervisor.stop_signals import StopSignals
+from podwire.emulator.host.server_programs import untested_warning, version_in
 from podwire.emulator.host.watched_process import parent_process
 
 if TYPE_CHECKING:
@@ -98,6 +99,12 @@ def check_size(spec: ClusterSpec) -> None:
         print(f"podwire: {warning}", file=sys.stderr, flush=True)
 
 
+def _check_programs(spec: ClusterSpec) -> None:
+    """Warn about an untested real control plane; raise UsageError if it cannot run."""
+    if spec.kubernetes and (warning := untested_warning(version_in(spec.kubernetes))):
+        print(f"podwire: warning: {warning}", file=sys.stderr, flush=True)
+
+
 def run_cluster(
     request: Request,
     spec: ClusterSpec,
@@ -118,6 +125,7 @@ def run_cluster(
     """
     lifetime = begin(args)
     check_size(spec)
+    _check_programs(spec)
     directory = ClusterDirectory(spec.name)
     retention: RetentionPolicy | None = None
     with StopSignals() as signals:

@@ -10,8 +10,10 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.spec.names import check_cluster_name
+from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on, read_record
+from podwire.emulator.host.server_programs import find_server_programs
 
 if TYPE_CHECKING:
     import argparse
@@ -21,6 +23,12 @@ if TYPE_CHECKING:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
+    parser.add_argument(
+        "--kubernetes",
+        metavar="DIR",
+        help="the new directory of the cluster's real control plane, after a move or for an "
+        "upgrade by one minor version (default: the directory that it last used)",
+    )
     add_lifetime_options(parser)
 
 
@@ -29,10 +37,29 @@ def run(args: argparse.Namespace) -> int:
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
     if directory.is_running():
+        if args.kubernetes is not None:
+            raise UsageError(
+                f"--kubernetes: cluster {args.name!r} is already running; stop it first with "
+                f"'podwire stop --name {args.name}'"
+            )
         print(f"cluster {args.name!r} is already running")
         return 0
     request = _stored_request(directory)
+    if args.kubernetes is not None:
+        request = request._replace(kubernetes=absolute_directory(args.kubernetes))
+    elif request.kubernetes:
+        _check_stored_programs(args.name, request.kubernetes)
     return run_cluster(request, request.spec(), args, started_at, fresh=False, detach=True)
+
+
+def _check_stored_programs(name: str, directory: str) -> None:
+    try:
+        find_server_programs(directory)
+    except UsageError as error:
+        raise UsageError(
+            f"{error}\nIf the programs have moved, run 'podwire start --name {name} --kubernetes "
+            "DIR'."
+        ) from None
 
 
 def _stored_request(directory: ClusterDirectory) -> Request:

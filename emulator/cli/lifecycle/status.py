@@ -238,8 +238,15 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     services = _external_services(components, topology)
     routers = router_lines(entry for entry in components if "as" in entry)
     network = (*routers, *bgp_lines(components), *_network(topology))
-    for line in (*network, *services, *_lifetime(status)):
+    for line in (*_control_plane(status["controlplane"]), *network, *services, *_lifetime(status)):
         print(printable(line))
+
+
+def _control_plane(entry: ComponentStatus) -> Iterator[str]:
+    """Name the kind of control plane, unless an earlier release runs it."""
+    if "kind" in entry:
+        source = f" from {entry['kubernetes']}" if "kubernetes" in entry else ""
+        yield f"control plane: {entry['kind']}, Kubernetes {entry['version']}{source}"
 
 
 def _network(topology: Topology) -> Iterator[str]:

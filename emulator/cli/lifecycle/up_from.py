@@ -101,6 +101,7 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
 def _with_options(file: dict[str, Any], request: Request) -> dict[str, Any]:
     given = {name: value for name, value in request._asdict().items() if value != DEFAULTS[name]}
     file = file | {field: given[option] for option, field in _FIELDS.items() if option in given}
+    file.pop("kubernetes", None)  # the request has it as an option
     if fields := {field: given[each] for each, field in _NETWORK_FIELDS.items() if each in given}:
         network = file.get("network", {})
         file["network"] = (network if isinstance(network, dict) else {"type": network}) | fields

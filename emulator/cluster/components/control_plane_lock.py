@@ -4,6 +4,9 @@ Every write of the holder compares the holder's key, so taking the lock is alway
 time to take it needs care.  A successor in the same directory takes it immediately.  Any other
 control plane writes a probe, which a live holder deletes, and takes over if the probe stays.
 Unlike a lease, this costs a single control plane nothing, and it keeps the lock through any pause.
+
+The key stays after its holder has stopped, so it also shows which kind and version of control plane
+wrote the data.  A control plane that cannot open that data does not get the lock.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.cluster.state.contents import LOCK_ID
+from podwire.emulator.cluster.state.version_skew import BUILT_IN, find_skew
+from podwire.emulator.host.server_programs import VERSION
 from podwire.etcd.client import Code, Delete, EtcdError, Put, mod_revision
 
 if TYPE_CHECKING:
@@ -33,6 +38,9 @@ if TYPE_CHECKING:
 PREFIX: Final = b"/registry/podwire/lock/"
 HOLDER: Final = PREFIX + b"holder"
 PROBE: Final = PREFIX + b"probe"
+# Every control plane creates this object.  A real one stores it as protobuf, with this prefix.
+_FIRST_OBJECT: Final = b"/registry/namespaces/default"
+_PROTOBUF: Final = b"k8s\0"
 PROBE_INTERVAL_S: Final = 1.0
 # Counted in responses of etcd, not in seconds: without etcd, the holder cannot respond either.
 MAX_UNANSWERED: Final = 10
@@ -52,16 +60,24 @@ class Holder:
     description: str
     # It has stopped.  The key stays, so that an earlier holder sees that it has lost the lock.
     has_left: bool = False
+    # The version of a real control plane; "" for the built-in one.
+    kubernetes: str = ""
 
     def encode(self) -> bytes:
-        return json.dumps(asdict(self)).encode()
+        fields = asdict(self)
+        if not self.kubernetes:
+            del fields["kubernetes"]
+        return json.dumps(fields).encode()
 
     @classmethod
     def decode(cls, value: bytes) -> Holder:
         try:
             found = json.loads(value)
             text = "".join(filter(str.isprintable, found["description"]))
-            return cls(found["id"], text, found["has_left"])
+            version = found.get("kubernetes", "")
+            if version and not VERSION.fullmatch(version):
+                raise ValueError(version)
+            return cls(found["id"], text, found["has_left"], version)
         except (ValueError, KeyError, TypeError):
             return cls("", "an unknown control plane")
 
@@ -70,7 +86,7 @@ def holder_of(plan: ClusterPlan) -> Holder:
     """The control plane of a plan; raises UsageError if its directory cannot be written."""
     description = f"the control plane of cluster {plan.spec.name} at {plan.server}"
     if plan.embedded_etcd:
-        return Holder("embedded", description)
+        return Holder("embedded", description, kubernetes=plan.kubernetes_version)
     path, host = plan.directory / LOCK_ID, socket.gethostname()
     try:
         if not path.exists():
@@ -79,7 +95,17 @@ def holder_of(plan: ClusterPlan) -> Holder:
         parts = (path.read_text(errors="replace"), str(path.stat().st_ino), host, plan.server)
     except OSError as error:
         raise UsageError(f"{path}: cannot be written ({error.strerror})") from None
-    return Holder(" ".join(parts), f"{description} on host {host}")
+    description += f" on host {host}"
+    return Holder(" ".join(parts), description, kubernetes=plan.kubernetes_version)
+
+
+async def reject_foreign_data(client: EtcdClient) -> None:
+    """Raise UsageError if a kube-apiserver that Podwire did not start has objects in this etcd."""
+    found = (await client.get(_FIRST_OBJECT)).kvs
+    if found and found[0].value.startswith(_PROTOBUF) and not (await client.get(HOLDER)).kvs:
+        raise UsageError(
+            "etcd has the data of a kube-apiserver that Podwire did not start; use an empty etcd"
+        )
 
 
 class _Keys(NamedTuple):
@@ -103,18 +129,23 @@ class ControlPlaneLock:
         self._successor: Holder | None = None
 
     async def try_acquire(self) -> Holder | None:
-        """Take the lock, or return its holder once that has responded; raises EtcdError."""
+        """Take the lock, or return its holder once that has responded; raises EtcdError.
+
+        Raises UsageError if this control plane cannot open the data.
+        """
         first: _Keys | None = None
         unanswered = 0
         while True:
             keys = await self._read()
             holder = keys.holder
             if holder is None or holder.has_left or holder.id == self._own.id:
+                await self._check_data(holder)
                 if await self._take(keys):
                     return None
             elif first is not None and keys != first:
                 return holder
             elif unanswered >= MAX_UNANSWERED:
+                await self._check_data(holder)
                 if await self._take(keys):
                     self._log.warning("took over from %s: it does not respond", holder.description)
                     return None
@@ -193,6 +224,15 @@ class ControlPlaneLock:
             if self._successor is None:
                 await asyncio.sleep(RETRY_S)
         raise LockLostError(f"lost the lock in etcd: {self._successor.description} has taken over")
+
+    async def _check_data(self, last: Holder | None) -> None:
+        """Raise UsageError if etcd has objects that this control plane cannot open."""
+        # Early releases had no lock.
+        skew = find_skew(BUILT_IN if last is None else last.kubernetes, self._own.kubernetes)
+        if skew is not None and (await self._client.get(_FIRST_OBJECT)).kvs:
+            raise UsageError(
+                f"etcd {skew.reason}; run 'podwire up' {skew.remedy}, or use an empty etcd"
+            )
 
     async def _read(self) -> _Keys:
         found = {kv.key: kv for kv in (await self._client.get(PREFIX, prefix=True)).kvs}

@@ -55,7 +55,11 @@ from podwire.emulator.cluster.spec.names import (
 )
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSpec
 from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
-from podwire.emulator.cluster.spec.real_control_plane import absolute_directory, read_kubernetes
+from podwire.emulator.cluster.spec.real_control_plane import (
+    absolute_directory,
+    check_combination,
+    read_kubernetes,
+)
 from podwire.emulator.cluster.spec.short_errors import short_errors
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
@@ -255,6 +259,8 @@ def _read_document(document: Any, options: ClusterOptions) -> ClusterSpec:
     _declare_custom_fields(top)
     top.refuse_unknown()
     check_conflicts(spec)
+    if spec.kubernetes:
+        check_combination(spec.era, spans_machines=spec.spans_machines)
     return spec
 
 

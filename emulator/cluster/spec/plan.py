@@ -116,6 +116,8 @@ class ClusterPlan:
     roster: Roster | None = None
     # The nodes and clients of the other machines.
     remote: tuple[NodePlan, ...] = ()
+    # That of the programs in ``spec.kubernetes``, such as "1.34.3"; "" without them.
+    kubernetes_version: str = ""
 
     @functools.cached_property
     def all_nodes(self) -> tuple[NodePlan, ...]:

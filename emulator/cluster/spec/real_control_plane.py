@@ -11,9 +11,11 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.eras import Era
     from podwire.emulator.cluster.spec.fields import Fields
 
 
@@ -35,7 +37,21 @@ def read_kubernetes(top: Fields, option: str | None) -> str:
         return absolute_directory(option)
     if in_file:
         raise UsageError(
-            "kubernetes: not supported here, because only 'podwire up' and podwire.Cluster in real "
-            "time run a real control plane; remove the field to use the built-in one"
+            "kubernetes: not supported here, because only 'podwire up' and podwire.Cluster run a "
+            "real control plane; remove the field to use the built-in one"
         )
     return ""
+
+
+def check_combination(era: Era, *, spans_machines: bool) -> None:
+    """Raise UsageError for a setting that needs the built-in control plane."""
+    if era.name != MODERN.name:
+        raise UsageError(
+            f"kubernetes: cannot be combined with the era {era.name}, whose API only the built-in "
+            f"control plane has; use --era {MODERN.name}, or the built-in control plane"
+        )
+    if spans_machines:
+        raise UsageError(
+            "kubernetes: cannot be combined with --listen, because a cluster on many machines "
+            "needs the built-in control plane; remove either"
+        )

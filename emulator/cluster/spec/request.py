@@ -13,10 +13,14 @@ from typing import Any, Final, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, read_spec
 from podwire.emulator.cluster.spec.options import DEFAULTS, ClusterOptions
+from podwire.emulator.host.server_programs import VERSION
 from podwire.etcd.core.access import EtcdAccess
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
+# That of a cluster with a real control plane.  Earlier releases reject it, instead of opening its
+# data with their built-in control plane.
+REAL_FORMAT: Final = 2
 
 
 class Request(ClusterOptions):
@@ -34,17 +38,23 @@ class Record(NamedTuple):
 
     request: Request
     loopback_range: int
+    # That of the real control plane that last ran it, such as "1.34.3"; "" for the built-in one.
+    kubernetes_version: str = ""
 
     def to_json(self) -> str:
         """The text of the file."""
         # The name is that of the directory, which may be moved.
         asked = self.request._replace(name=None)._asdict()
         options = {name: value for name, value in asked.items() if value != DEFAULTS[name]}
+        if self.request.kubernetes == "" and "kubernetes" not in (self.request.text or ""):
+            # It overrides nothing, and earlier releases cannot read a record that has it.
+            del options["kubernetes"]
         if "etcd_access" in options:
             options["etcd_access"] = dataclasses.asdict(self.request.etcd_access)
-        return (
-            json.dumps({"format": FORMAT, "block": self.loopback_range, **options}, indent=2) + "\n"
-        )
+        head: dict[str, Any] = {"format": FORMAT, "block": self.loopback_range}
+        if self.request.kubernetes:
+            head |= {"format": REAL_FORMAT, "kubernetes_version": self.kubernetes_version}
+        return json.dumps(head | options, indent=2) + "\n"
 
     @classmethod
     def parse(cls, text: str, name: str) -> Record | None:
@@ -55,17 +65,20 @@ class Record(NamedTuple):
         try:
             found: dict[str, Any] = json.loads(text)
             version, loopback_range = int(found.pop("format")), int(found.pop("block"))
-            if version > FORMAT:
+            if version > REAL_FORMAT:
                 raise UsageError(
                     f"cluster {name!r} was stored by a newer version of Podwire (format "
-                    f"{version}, this version reads {FORMAT}): use that version, or start an "
+                    f"{version}, this version reads {REAL_FORMAT}): use that version, or start an "
                     f"empty cluster with 'podwire up --name {name} --fresh'"
                 )
+            kubernetes_version = found.pop("kubernetes_version", "")
+            if kubernetes_version and not VERSION.fullmatch(kubernetes_version):
+                return None
             asked = {**DEFAULTS, **found, "name": name}
             for field in ("etcd_endpoints", "changed_nodes"):
                 asked[field] = tuple(asked[field])
             asked["etcd_access"] = EtcdAccess(**found.get("etcd_access", {}))
-            return cls(Request(**asked), loopback_range)
+            return cls(Request(**asked), loopback_range, kubernetes_version)
         except (ValueError, KeyError, TypeError, AttributeError):
             return None
 

@@ -118,6 +118,7 @@ def shared_request(request: Request, loopback_range: int) -> dict[str, Any]:
         etcd_access=NO_ACCESS,
         machine=None,
         listen=None,
+        kubernetes=None,
     )
     return dict(json.loads(Record(shared, loopback_range).to_json()))
 
@@ -130,7 +131,8 @@ def _shared_text(text: str | None) -> str | None:
 
     documents = load_yaml(text, repeated_keys=True)
     document: dict[str, Any] = next((each for each in documents if each is not None), {})
-    document.pop("nodes", None)
+    for field in ("nodes", "kubernetes"):
+        document.pop(field, None)
     if "ip" in (etcd := document.pop("etcd", None) or {}):
         document["etcd"] = {"ip": etcd["ip"]}
     return json.dumps(document, ensure_ascii=False, default=str)

@@ -15,6 +15,8 @@ from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.state.retention import Start, Traces, choose_start, name_aside
+from podwire.emulator.cluster.state.version_skew import find_skew
+from podwire.emulator.host.server_programs import version_in
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -146,6 +148,7 @@ def open_directory(
     overlap = pool_overlap(wanted)
     warning = f"\nWarning: {overlap}." if overlap else ""
     if start is Start.RESUMED:
+        _reject_other_control_plane(path, wanted)
         directory.reopen(wanted.components())
         if is_member(path):
             return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
@@ -166,6 +169,21 @@ def open_directory(
         )
     directory.make(wanted.components())
     return start, (notice + warning).lstrip()
+
+
+def _reject_other_control_plane(directory: Path, wanted: ClusterSpec) -> None:
+    """Raise UsageError if the wanted control plane cannot open the stored cluster."""
+    record = read_record(directory)
+    if record is None:
+        return  # the lock in etcd makes the same check
+    skew = find_skew(record.kubernetes_version, version_in(wanted.kubernetes))
+    if skew is not None:
+        name = directory.name
+        raise UsageError(
+            f"the stored cluster {name!r} {skew.reason}; resume it with 'podwire start --name "
+            f"{name}' or {skew.remedy}, choose another name, or delete it with 'podwire down "
+            f"--name {name}'"
+        )
 
 
 def move_aside(directory: ClusterDirectory) -> str:

@@ -12,7 +12,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.machines import with_node
 from podwire.emulator.cluster.spec.node_spec import node_entry
 from podwire.emulator.cluster.spec.plan import plan_added_node
-from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.contents import reject_mounts
 from podwire.emulator.cluster.state.stored import PROVISIONED_VOLUMES, read_record, write_record
 from podwire.emulator.host.linux.user_namespace import remove_all
@@ -122,7 +121,7 @@ def _store(plan: ClusterPlan) -> None:
     if record is None:
         return
     entries = tuple(map(node_entry, plan.spec.nodes))
-    changed = Record(record.request._replace(changed_nodes=entries), record.loopback_range)
+    changed = record._replace(request=record.request._replace(changed_nodes=entries))
     write_record(plan.directory, changed)
 
 

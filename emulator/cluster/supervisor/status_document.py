@@ -86,12 +86,22 @@ def status_document(
             **ip6_field(plan.spec.control_plane_ip6),
             "underlay": plan.api_host,
             "server": plan.server,
+            **control_plane_fields(plan),
             **process("controlplane"),
         },
         **entries,
         **topology_fields(topology),
     }
     return cast("ClusterStatus", document)
+
+
+def control_plane_fields(plan: ClusterPlan) -> dict[str, str]:
+    """Return the fields that name the kind of control plane and its version of Kubernetes."""
+    if directory := plan.spec.kubernetes:
+        return {"kind": "real", "version": plan.kubernetes_version, "kubernetes": directory}
+    # Each era has the same release on its nodes and its built-in control plane.
+    version = plan.spec.era.kubelet.version.removeprefix("v").partition("+")[0]
+    return {"kind": "built-in", "version": version}
 
 
 def range_fields(spec: ClusterSpec) -> dict[str, str]:

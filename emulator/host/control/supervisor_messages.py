@@ -48,8 +48,12 @@ class ComponentStatus(_AsNumber, total=False):
     cacert: str
     cert: str
     key: str
-    # The control plane.
+    # The control plane.  ``kind`` is "built-in" or "real", and ``version`` such as "1.34.3".  A
+    # real one has the directory of its programs in ``kubernetes``.
     server: str
+    kind: str
+    version: str
+    kubernetes: str
     # Nodes, clients and routers.  ``node_name`` is "" for a machine that is not a Kubernetes node.
     node_name: str
     zone: str

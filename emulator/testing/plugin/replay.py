@@ -225,8 +225,10 @@ def _section(item: pytest.Item, run: Replay, file: ReplayFile | None) -> str:
     if file is not None and file.is_scheduled:
         return text
     module = os.path.relpath(_module_of(item), item.config.invocation_params.dir)
-    command = shlex.join(["pytest", f"{module}::{item.nodeid.partition('::')[2]}", OPTION, path])
-    return f"{text}Replay this run:\n{command}"
+    words = ["pytest", f"{module}::{item.nodeid.partition('::')[2]}", OPTION, path]
+    if directory := item.config.getoption("--podwire-kubernetes"):
+        words.append(f"--podwire-kubernetes={directory}")
+    return f"{text}Replay this run:\n{shlex.join(words)}"
 
 
 def _save(item: pytest.Item, text: str) -> str:

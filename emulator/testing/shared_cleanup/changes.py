@@ -91,6 +91,9 @@ def _is_system_state(stored: Stored) -> bool:
     """Whether the cluster creates, updates and deletes the object by itself."""
     if stored.resource.plural == "configmaps":
         return tuple(stored.address[1:]) == (roster.NAMESPACE, roster.NAME)
+    if stored.resource.plural == "ipaddresses":
+        labels = stored.metadata.get("labels") or {}
+        return labels.get("ipaddress.kubernetes.io/managed-by") == "ipallocator.k8s.io"
     return stored.resource.plural == "leases" and stored.address[1] in SYSTEM_LEASES
 
 

@@ -52,7 +52,16 @@ class Inventory(NamedTuple):
     objects: Mapping[str, Stored]
 
     async def refreshed(self, etcd: EtcdClient) -> Inventory:
-        """Return the current inventory."""
+        """Return the current inventory of a cluster with the built-in control plane."""
+        revision, objects, values = await self.read_changes(etcd)
+        objects |= _read(values, _built_in())
+        objects |= _read(values, _custom(objects.values()), is_custom=True)
+        return Inventory(revision, objects)
+
+    async def read_changes(
+        self, etcd: EtcdClient
+    ) -> tuple[int, dict[str, Stored], dict[str, bytes]]:
+        """Return the current revision, the objects that still exist, and the changed values."""
         revision = (await etcd.get(b"/", count_only=True)).revision
         since = self.revision + 1
         results = await asyncio.gather(
@@ -67,10 +76,7 @@ class Inventory(NamedTuple):
         values = {
             each.key.decode(errors="replace"): each.value for r in results[count:] for each in r.kvs
         }
-        objects = {key: each for key, each in self.objects.items() if key in keys}
-        objects |= _read(values, _built_in())
-        objects |= _read(values, _custom(objects.values()), is_custom=True)
-        return Inventory(revision, objects)
+        return revision, {key: each for key, each in self.objects.items() if key in keys}, values
 
 
 EMPTY: Final = Inventory(0, {})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
@@ -18,10 +19,13 @@ from podwire.emulator.testing.shared_cleanup.inventory import DEFINITIONS, EMPTY
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.shared_cleanup.inventory import Inventory, Stored
+
+    Refresh = Callable[[Inventory], Awaitable[Inventory]]
 
 WORKLOADS: Final = ("deployments", "daemonsets", "statefulsets")
 # Kinds that create other objects, and kinds that contain them.
@@ -59,8 +63,8 @@ class Snapshot:
         """Record what has changed between two tests, unless the last cleanup failed."""
         if self._is_clean:
             status = await fetch_status(cluster)
-            async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
-                self._before = await self._before.refreshed(etcd)
+            async with _reading(status) as refresh:
+                self._before = await refresh(self._before)
         self._is_clean = False
 
     async def restore(self, cluster: str) -> None:
@@ -68,13 +72,28 @@ class Snapshot:
         status = await fetch_status(cluster)
         injector = injector_of(status)
         await injector.heal(injector.faults())
-        async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
-            now = await self._before.refreshed(etcd)
+        async with _reading(status) as refresh:
+            now = await refresh(self._before)
             # Connecting to the API server takes longer than all the rest.
             if any(changes.compare(self._before.objects, now.objects)):
                 async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-                    await _Cleanup(client, self._before.objects).run(etcd, now)
+                    await _Cleanup(client, self._before.objects).run(refresh, now)
         self._is_clean = True
+
+
+@contextlib.asynccontextmanager
+async def _reading(status: ClusterStatus) -> AsyncGenerator[Refresh]:
+    """Provide the function that refreshes an inventory of this cluster."""
+    async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
+        if "kubernetes" not in status["controlplane"]:
+            yield lambda inventory: inventory.refreshed(etcd)
+            return
+        from podwire.emulator.testing.shared_cleanup.real_inventory import RealReader
+
+        async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
+            reader = RealReader(client)
+            await reader.wait_until_ready()
+            yield lambda inventory: reader.refreshed(inventory, etcd)
 
 
 class _Cleanup:
@@ -88,7 +107,7 @@ class _Cleanup:
         self._errors: dict[str, str] = {}
         self._patient_until = asyncio.get_running_loop().time() + FINALIZERS_S
 
-    async def run(self, etcd: EtcdClient, now: Inventory) -> None:
+    async def run(self, refresh: Refresh, now: Inventory) -> None:
         left: list[str] = []
         try:
             async with asyncio.timeout(TIMEOUT_S):
@@ -100,7 +119,7 @@ class _Cleanup:
                         return
                     await self._undo(found)
                     await asyncio.sleep(POLL_S)
-                    now = await now.refreshed(etcd)
+                    now = await refresh(now)
         except TimeoutError:
             known = {**self._before, **self._now}
             names = (f"{known[key]}{self._errors.get(key, '')}" for key in left[:MAX_NAMED])

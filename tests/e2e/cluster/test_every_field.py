@@ -567,6 +567,7 @@ async def layer_2_in_a_rack(cluster: Cluster) -> None:
 REJECTED = {field for each in UNSUPPORTED for field in (each.field, *each.dependents)}
 # Values of the fields that virtual time rejects; other tests run them with processes.
 REJECTED_FILES: dict[str, dict[str, Any]] = {
+    "kubernetes": {"kubernetes": "/opt/kubernetes"},
     "etcd.endpoints": {"etcd": {"endpoints": ["http://etcd.invalid:2379"], "user": "a:b"}},
     "externalDNS": {"externalDNS": True},
     "images.source": {"images": {"source": "local"}},
@@ -625,7 +626,9 @@ def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
         {"racks": 1},
         *REJECTED_FILES.values(),
     )
-    default, *specs = (load_spec(json.dumps(file)) for file in ({}, *files))
+    default, *specs = (
+        load_spec(json.dumps(file), kubernetes=file.get("kubernetes")) for file in ({}, *files)
+    )
     # No field sets this one: it is --listen, whose effect tests/e2e/machines checks.
     specs.append(dataclasses.replace(default, spans_machines=True))
     machines = [machine for spec in specs for machine in spec.machines]

@@ -6,6 +6,7 @@ import logging
 
 import pytest
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components import control_plane_lock
 from podwire.emulator.cluster.components.control_plane_lock import (
     PREFIX,
@@ -124,3 +125,41 @@ async def test_a_restart_on_a_full_etcd_keeps_the_lock(real, tmp_path):
         assert await lock.try_acquire() is None
         async with EtcdClient(endpoints, access=fenced(NO_ACCESS, lock)) as own:
             assert (await own.delete(b"large")).deleted == 1
+
+
+REAL = Holder("real", "a real plane", kubernetes="1.32.3")
+NAMESPACE = b"/registry/namespaces/default"
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "error"),
+    [
+        (A, REAL, "the built-in control plane, which a real one cannot open"),
+        (REAL, A, "Kubernetes 1.32.3, which the built-in control plane cannot open"),
+        (REAL, Holder("real", "older", kubernetes="1.31.0"), "cannot be downgraded to 1.31.0"),
+    ],
+)
+@pytest.mark.parametrize("has_left", [True, False])
+async def test_no_control_plane_gets_the_lock_for_data_that_it_cannot_open(
+    first, second, error, has_left, monkeypatch
+):
+    monkeypatch.setattr(control_plane_lock, "PROBE_INTERVAL_S", 0)
+    async with memory_etcd() as etcd, EtcdClient([f"http://127.0.0.1:{etcd.port}"]) as client:
+        old, new = (ControlPlaneLock(client, x, logging.getLogger(x.id)) for x in (first, second))
+        await old.acquire()
+        await client.put(NAMESPACE, b"{}")
+        if has_left:
+            await old.release()
+        with pytest.raises(UsageError, match=f"^etcd has the data of .*{error}.* an empty etcd$"):
+            await new.acquire()
+        await client.delete(NAMESPACE)
+        assert await new.try_acquire() is None
+
+
+async def test_the_data_of_a_foreign_api_server_is_rejected():
+    async with memory_etcd() as etcd, EtcdClient([f"http://127.0.0.1:{etcd.port}"]) as client:
+        await client.put(NAMESPACE, b"k8s\0")
+        with pytest.raises(UsageError, match="a kube-apiserver that Podwire did not start"):
+            await control_plane_lock.reject_foreign_data(client)
+        await client.put(control_plane_lock.HOLDER, REAL.encode())
+        await control_plane_lock.reject_foreign_data(client)

@@ -1,7 +1,8 @@
 """Validates what the first machine sends, before any of it becomes a path or a socket here.
 
 The first machine administers the cluster, but not this host: real images, host paths, published
-ports and access for other users are never taken from its description.
+ports, access for other users and the programs of a control plane are never taken from its
+description.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ def _read(welcome: Mapping[str, Any], images: Mapping[str, Any]) -> Offer:
 def _confined(request: Request, images: Mapping[str, Any]) -> Request:
     """Remove all settings that concern the host."""
     document = json.loads(request.text or "{}")
-    for field in ("open", "nodes", "clients"):
+    for field in ("open", "nodes", "clients", "kubernetes"):
         document.pop(field, None)
     if "ip" in (etcd := document.pop("etcd", None) or {}):
         document["etcd"] = {"ip": etcd["ip"]}
@@ -95,6 +96,7 @@ def _confined(request: Request, images: Mapping[str, Any]) -> Request:
         etcd_endpoints=(),
         etcd_access=NO_ACCESS,
         is_open=False,
+        kubernetes=None,
         images={**(request.images or {}), "source": BUILT_IN, "hostPaths": [], **images},
     )
 

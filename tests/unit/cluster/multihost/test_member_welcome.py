@@ -76,3 +76,10 @@ def test_only_the_members_own_options_open_its_host(own: dict[str, Any]) -> None
     assert (spec.is_open, spec.nodes) == (False, ())
     assert (spec.etcd_endpoints, spec.etcd_access) == ((), NO_ACCESS)
     assert spec.has_stand_ins
+
+
+def test_the_first_machine_cannot_choose_programs_that_a_member_runs() -> None:
+    sent = {"format": 1, "block": 40, "text": '{"kubernetes": "/a"}', "kubernetes": "/b"}
+    assert (
+        read_welcome(welcome(spec=sent), {}).request._replace(machine="b").spec().kubernetes == ""
+    )

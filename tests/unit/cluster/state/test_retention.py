@@ -11,7 +11,13 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.names import check_cluster_name
-from podwire.emulator.cluster.spec.request import FORMAT, Record, Request, with_absolute_files
+from podwire.emulator.cluster.spec.request import (
+    FORMAT,
+    REAL_FORMAT,
+    Record,
+    Request,
+    with_absolute_files,
+)
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.retention import (
     MAX_NAME,
@@ -139,7 +145,11 @@ def test_a_damaged_record_is_ignored(text: str) -> None:
 
 
 def test_a_record_of_a_later_version_is_rejected() -> None:
-    text = Record(Request(), 99).to_json().replace(f'"format": {FORMAT}', f'"format": {FORMAT + 1}')
+    text = (
+        Record(Request(), 99)
+        .to_json()
+        .replace(f'"format": {FORMAT}', f'"format": {REAL_FORMAT + 1}')
+    )
     with pytest.raises(UsageError, match=r"^cluster 'c' was stored by a newer version of Podwire"):
         Record.parse(text, "c")
 
