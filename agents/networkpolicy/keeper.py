@@ -13,6 +13,7 @@ from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.waits import wait_for_event
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of, labels_of, pod_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, PODS
@@ -197,11 +198,10 @@ class PolicyKeeper:
 
 
 def _named_ports(spec: Mapping[str, Any]) -> dict[str, tuple[str, int]]:
-    """Return the protocol and the number of each named port of a pod's containers."""
-    ports = {}
-    for container in spec.get("containers") or ():
-        for port in container.get("ports") or ():
-            if port.get("name"):
-                protocol = (port.get("protocol") or "TCP").lower()
-                ports[port["name"]] = protocol, int(port["containerPort"])
+    """Return the protocol and the number of each named port of a pod; the first one counts."""
+    ports: dict[str, tuple[str, int]] = {}
+    for port in container_ports(spec):
+        if port.get("name"):
+            protocol = (port.get("protocol") or "TCP").lower()
+            ports.setdefault(port["name"], (protocol, int(port["containerPort"])))
     return ports

@@ -5,6 +5,8 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
+from podwire.emulator.kube.apimachinery.hostports import container_ports
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -58,11 +60,9 @@ class End(NamedTuple):
         """Return the number of the pod's port with this name and protocol, or None."""
         if not self.pod:
             return None
-        spec = self.pod["spec"]
-        for container in (*spec.get("containers", ()), *spec.get("initContainers", ())):
-            for port in container.get("ports") or ():
-                if port.get("name") == name and port.get("protocol", "TCP").lower() == protocol:
-                    return int(port["containerPort"])
+        for port in container_ports(self.pod["spec"]):
+            if port.get("name") == name and port.get("protocol", "TCP").lower() == protocol:
+                return int(port["containerPort"])
         return None
 
 

@@ -17,6 +17,7 @@ from podwire.emulator.base.text.typos import similar, spellings
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE, MAX_CANDIDATES, selected
 from podwire.emulator.kube import counterfactuals
+from podwire.emulator.kube.apimachinery import hostports
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.net.addr import format_ip
@@ -233,11 +234,8 @@ def containers_of(pod: Object) -> list[Object]:
 
 
 def container_ports(pod: Object) -> list[Object]:
-    """Return the ports that a pod's containers declare."""
-    ports = []
-    for container in containers_of(pod):
-        ports += items(container, "ports")
-    return ports
+    """Return the ports that a pod's containers and sidecars declare."""
+    return [dict(port) for port in hostports.container_ports(pod.get("spec") or {})]
 
 
 def _index_slices(evidence: Evidence) -> Entries:

@@ -213,7 +213,7 @@ def _is_translated(conversation: Conversation) -> bool:
 def _probed_ports(pod: Object) -> Iterator[int]:
     """Yield the ports to which the kubelet sends a pod's probes."""
     by_name = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}
-    for container in pod["spec"]["containers"]:
+    for container in objects.containers_of(pod):
         for probe, handler in itertools.product(_PROBES, _PROBE_HANDLERS):
             settings = container.get(probe) or {}
             port = settings.get(handler, {}).get("port")

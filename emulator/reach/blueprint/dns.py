@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns import core as coredns
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import key_of, labels_of
@@ -53,10 +54,9 @@ class Dns:
         target = _target_port(self.service)
         if isinstance(target, int):
             return target
-        for container in items(template, "spec", "containers"):
-            for port in items(container, "ports"):
-                if port.get("name") == target:
-                    return int(port["containerPort"])
+        for port in container_ports(template["spec"]):
+            if port.get("name") == target:
+                return int(port["containerPort"])
         return 0
 
     def serve(self, spec: Object, container: Object, port: int) -> None:

@@ -22,6 +22,7 @@ from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.spec.node_fields import read_labels_and_taints
 from podwire.emulator.cluster.spec.node_spec import MAX_NODE_NAME, node_entries
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import ip_of_version, labels_of, node_ips
 from podwire.emulator.kube.client.placement import matches_node_affinity, untolerated_taint
@@ -150,10 +151,9 @@ def _most_users_of_a_host_port(workloads: Sequence[Workload]) -> int:
             continue
         spec = workload.templates[0]["spec"]
         field_name = "containerPort" if spec.get("hostNetwork") else "hostPort"
-        for container in items(spec, "containers"):
-            for port in items(container, "ports"):
-                if number := port.get(field_name):
-                    users[number, port.get("protocol") or "TCP"] += workload.replicas
+        for port in container_ports(spec):
+            if number := port.get(field_name):
+                users[number, port.get("protocol") or "TCP"] += workload.replicas
     return max(users.values(), default=0)
 
 

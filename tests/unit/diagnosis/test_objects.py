@@ -143,7 +143,7 @@ def test_external_addresses_are_those_of_the_load_balancer_and_the_spec() -> Non
 
 
 def test_the_ports_of_a_pod_include_those_of_its_sidecars() -> None:
-    sidecar = {"name": "sidecar", "ports": [{"containerPort": 15000}]}
+    sidecar = {"name": "sidecar", "restartPolicy": "Always", "ports": [{"containerPort": 15000}]}
     web = pod("web", ports=[{"containerPort": 80}], spec={"initContainers": [sidecar]})
     assert objects.container_ports(web) == [{"containerPort": 80}, {"containerPort": 15000}]
 

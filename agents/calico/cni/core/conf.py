@@ -14,6 +14,7 @@ from podwire.agents.calico.resources.errors import CniError
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, new_resource
 from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.net.addr import Addr, Prefix, format_ip, ip_version
 
 if TYPE_CHECKING:
@@ -299,8 +300,7 @@ def workload_endpoint(
             "protocol": port.get("protocol", "TCP"),
             "port": port["containerPort"],
         }
-        for container in (pod.obj.get("spec") or {}).get("containers") or ()
-        for port in container.get("ports") or ()
+        for port in container_ports(pod.obj.get("spec") or {})
     ]
     if ports:
         spec["ports"] = ports

@@ -431,7 +431,8 @@ def test_rules_are_parsed_with_their_defaults() -> None:
 
 def test_a_named_port_needs_its_protocol_and_may_belong_to_a_sidecar() -> None:
     dns = {"name": "dns", "containerPort": 53, "protocol": "UDP"}
-    end = End("a", "10.0.0.1", pod={"spec": {"initContainers": [{}, {"ports": [dns]}]}})
+    sidecar = {"restartPolicy": "Always", "ports": [dns]}
+    end = End("a", "10.0.0.1", pod={"spec": {"initContainers": [{}, sidecar]}})
     assert end.port_named("dns", "udp") == 53
     assert end.port_named("dns", "tcp") is None
     assert end.port_named("web", "udp") is None

@@ -10,6 +10,7 @@ import aiohttp
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.kubectl.podnames import pod_named
@@ -86,10 +87,9 @@ def _target(text: str, pod: Object, service: Object) -> int:
         if service:
             raise UsageError(f"Service {service['metadata']['name']} does not have a service port "
                              f"{text}")  # fmt: skip
-    for container in pod["spec"]["containers"]:
-        for port in container.get("ports") or ():
-            if port.get("name") == wanted:
-                return int(port["containerPort"])
+    for declared in container_ports(pod["spec"]):
+        if declared.get("name") == wanted:
+            return int(declared["containerPort"])
     if not isinstance(wanted, int):
         raise UsageError(f"Pod '{pod['metadata']['name']}' does not have a named port '{text}'")
     return wanted
