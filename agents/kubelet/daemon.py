@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.api.server import KubeletServer
 from podwire.agents.kubelet.container import Containers
+from podwire.agents.kubelet.core.admission import rejection
 from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.status import pod_phase
@@ -31,20 +32,20 @@ from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.usage import count_tasks
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.hostports import host_ports, ports_clash
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.heartbeats import KubeletClient
 from podwire.emulator.kube.client.informer import Informer
-from podwire.emulator.kube.client.meta import key_of
-from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.meta import is_deleting, key_of, uid_of
+from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.kube.client.shared_parts import SharedParts
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import PodRecord
@@ -250,6 +251,7 @@ class Kubelet:
             record = recover_record(pod, self._role.clock.time())
             self._reject_unsafe_sysctls(pod, record)
             self._reject_taken_ports(pod, record)
+            await self._reject_if_unfit(pod, record)
             worker = PodWorker(self._runtime, pod, record)
             self.workers[key] = worker
             group.create_task(self._work(key, worker), name=f"pod.{key}")
@@ -271,10 +273,12 @@ class Kubelet:
             self._changed.put_nowait(key)
 
     async def _refresh_volumes(self) -> None:
-        """Bring changed ConfigMaps, Secrets and tokens into the files of running pods."""
+        """Bring changed ConfigMaps, Secrets and tokens into pods, and measure their volumes."""
         while True:
             await until_tick(VOLUMES_PERIOD_S)
             await self._update_volumes()
+            for worker in self.workers.values():
+                worker.enforce_size_limits()
 
     async def _update_volumes(self) -> None:
         await self._role.gate.until_open()
@@ -301,6 +305,39 @@ class Kubelet:
         text = f"Error syncing pod, skipping: {type(inner).__name__}: {inner}"
         self._recorder.event(obj, PODS, "Warning", "FailedSync", text)
 
+    # Admission
+
+    def _reject(self, pod: PodSpec, record: PodRecord, reason: str, message: str) -> None:
+        record.rejected = (reason, f"Pod was rejected: {message}")
+        self._recorder.event(pod.obj, PODS, "Warning", reason, message)
+
+    async def _reject_if_unfit(self, pod: PodSpec, record: PodRecord) -> None:
+        """Reject a new pod that needs another system, other labels or more resources."""
+        node, spec = self.node.known, pod.obj["spec"]
+        was_admitted = dig(pod.obj, "status", "startTime") is not None
+        if node is None or was_admitted or record.rejected:
+            return
+        if rejection(spec, node, self._active_specs()) is None:
+            return
+        # The scheduler may have seen a newer Node than this kubelet.
+        try:
+            node = await self._client.get(NODES, "", self.config.node_name)
+        except (ApiError, ApiUnreachableError) as error:
+            self._role.log.info("admitting pod %s, as its node is unknown: %s", pod.key, error)
+            return
+        if found := rejection(spec, node, self._active_specs()):
+            self._reject(pod, record, *found)
+
+    def _active_specs(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the spec of each pod that holds resources, and that the scheduler counts too."""
+        for key, worker in self.workers.items():
+            obj = self._pods.lister.get_by_key(key)
+            if obj is None or uid_of(obj) != worker.pod.uid or is_deleting(obj):
+                continue
+            phases = {dig(obj, "status", "phase"), pod_phase(worker.pod, worker.record)}
+            if phases.isdisjoint(("Succeeded", "Failed")):
+                yield obj["spec"]
+
     def _reject_unsafe_sysctls(self, pod: PodSpec, record: PodRecord) -> None:
         message = forbidden(pod)
         if (
@@ -308,8 +345,7 @@ class Kubelet:
             and not record.rejected
             and pod_phase(pod, record) not in ("Succeeded", "Failed")
         ):
-            record.rejected = (FORBIDDEN, f"Pod was rejected: {message}")
-            self._recorder.event(pod.obj, PODS, "Warning", FORBIDDEN, message)
+            self._reject(pod, record, FORBIDDEN, message)
 
     # Host ports
 
@@ -321,9 +357,7 @@ class Kubelet:
         others = (each for each in self.workers.values() if each.needs_ports)
         taken = [port for each in others for port in host_ports(each.pod.obj["spec"])]
         if ports_clash(wanted, taken):
-            reason, message = PORTS_TAKEN
-            record.rejected = (reason, f"Pod was rejected: {message}")
-            self._recorder.event(pod.obj, PODS, "Warning", reason, message)
+            self._reject(pod, record, *PORTS_TAKEN)
 
     def _sandbox_changed(self, pod: PodSpec) -> None:
         self.config.on_pods_changed()

@@ -95,6 +95,11 @@ class OwnNode:
         group.create_task(self._nodes.run(), name="kubelet.node")
         group.create_task(self._report_node(), name="kubelet.status")
 
+    @property
+    def known(self) -> Mapping[str, Any] | None:
+        """The Node as it was last read; None before the registration."""
+        return self._node
+
     def register_again(self) -> None:
         """Do what a restarted kubelet does: register, also if the Node was deleted."""
         self._has_restarted = True

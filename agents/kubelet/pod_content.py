@@ -24,6 +24,7 @@ from podwire.agents.kubelet.core.volumes import (
     build_volumes,
     claim_names,
     env_sources,
+    read_only_claims,
     volume_sources,
 )
 from podwire.agents.kubelet.sandbox import hosts_file
@@ -142,6 +143,11 @@ class PodContent:
         """The data of a ConfigMap as the pod sees it; None if the pod does not refer to it."""
         found = self._objects.get(pod.uid, {}).get(("configmap", name))
         return None if found is None else text_data(found, "configmap")
+
+    def volume_size(self, pod: PodSpec, name: str) -> int:
+        """Return the bytes that built-in containers have written to a volume."""
+        files = self._volumes.get(pod.uid, {}).get(name)
+        return 0 if files is None else files.total_size()
 
     async def logins(self, pod: PodSpec) -> tuple[list[str], list[str]]:
         """The logins in the pod's imagePullSecrets, and the names of those that are missing."""
@@ -293,11 +299,13 @@ class PodContent:
         user, group = (int(spec.security.get(key) or 0) for key in ("runAsUser", "runAsGroup"))
         root.user = (user, group)
         volumes = self._pod_volumes(pod, sandbox)
+        protected = read_only_claims(pod)
         for mount, sub_path in zip(spec.mounts, sub_paths, strict=True):
             volume = volumes.get(mount["name"])
             if volume is not None:
                 # Content from the API server is read-only.
-                is_fixed = bool(mount.get("readOnly")) or volume.is_from_api
+                is_fixed = volume.is_from_api or mount["name"] in protected
+                is_fixed = is_fixed or bool(mount.get("readOnly"))
                 root.mount(mount["mountPath"], volume, sub_path=sub_path, read_only=is_fixed)
         return root
 
@@ -328,6 +336,8 @@ class PodContent:
             disk=self._config.state_dir,
         )
         files.directory_mode, files.is_tmpfs = 0o777, volume.in_memory
+        if volume.in_memory:
+            files.capacity = volume.size_limit
         if volume.read_only:
             files.mode, files.is_from_api = volume.mode, True
             files.modes = {normalize(path): mode for path, mode in volume.modes}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core import texts
+from podwire.agents.kubelet.core.hostnames import HostnameTooLongError
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
 from podwire.agents.kubelet.core.volumes import VolumeError
@@ -77,6 +78,8 @@ class PodSandbox:
             self._back_off()
             if isinstance(error, InvalidSysctlError):
                 text = texts.sandbox_not_started(str(error))
+            elif isinstance(error, HostnameTooLongError):
+                text = f"Failed to create pod sandbox: {error}"
             else:
                 text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, str(error))
             self._event("Warning", "FailedCreatePodSandBox", text)

@@ -30,6 +30,7 @@ from podwire.agents.kubelet.core.real_pods import (
     why_not_started,
 )
 from podwire.agents.kubelet.core.sysctls import sysctls_of
+from podwire.agents.kubelet.core.volumes import size_limit
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_directories import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
@@ -161,6 +162,10 @@ class RealContainers(Containers):
             shares = bool(pod.obj["spec"].get("shareProcessNamespace"))
             if names := ", ".join(sysctls_of(pod)):
                 fields["warn"](f"sysctls are not emulated for real programs: {names}")
+            mounted = {mount["name"] for mount in fields["spec"].mounts}
+            limited = {volume["name"] for volume in pod.volumes if size_limit(volume)}
+            if names := ", ".join(sorted(mounted & limited)):
+                fields["warn"](f"emptyDir.sizeLimit is not emulated for real programs: {names}")
             if warning := self.host_namespaces().warning_for(fields["sandbox"].ns):
                 fields["warn"](warning)
             return RealContainer(self, shares_processes=shares, **fields)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.agents.kubelet.core.hostnames import host_names, kernel_hostname
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.baseline import baseline_of
@@ -95,7 +96,6 @@ async def create_sandbox(
     sandbox_id: str,
 ) -> Sandbox:
     """Create the network namespace and call the plugin; a PodwireError leaves nothing behind."""
-    hostname = pod.hostname or pod.name
     if pod.host_network:
         host_name = config.host_name or config.node_name
         warnings = tuple(apply_sysctls(pod, kernel.root))
@@ -108,6 +108,7 @@ async def create_sandbox(
             config.node_ips,
             warnings=warnings,
         )
+    hostname = kernel_hostname(pod, config.cluster_domain)
     netns = f"cni-{sandbox_id}"
     ns = kernel.netns_add(netns)
     try:
@@ -119,7 +120,7 @@ async def create_sandbox(
         raise
     ns.baseline = baseline_of(ns)
     ips = _pod_ips(attachment, config.node_ip)
-    hosts = {hostname: list(ips)}
+    hosts = {name: list(ips) for name in host_names(pod, config.cluster_domain)}
     for alias in pod.host_aliases:
         for name in alias.get("hostnames") or ():
             hosts.setdefault(name, []).append(alias["ip"])
@@ -157,10 +158,7 @@ def hosts_file(pod: PodSpec, sandbox: Sandbox, config: KubeletConfig) -> bytes:
         "fe00::1\tip6-allnodes",
         "fe00::2\tip6-allrouters",
     ]
-    names = sandbox.hostname
-    if pod.subdomain:
-        domain = f"{pod.subdomain}.{pod.namespace}.svc.{config.cluster_domain}"
-        names = f"{sandbox.hostname}.{domain}\t{sandbox.hostname}"
+    names = "\t".join(host_names(pod, config.cluster_domain))
     lines += [f"{ip}\t{names}" for ip in sandbox.ips]
     return _with_aliases(lines, pod)
 

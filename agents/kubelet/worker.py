@@ -20,7 +20,7 @@ from podwire.agents.kubelet.core.recover import EXIT_UNKNOWN
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED
 from podwire.agents.kubelet.core.termination import stop_order
-from podwire.agents.kubelet.core.volumes import VolumeError
+from podwire.agents.kubelet.core.volumes import VolumeError, exceeded_size_limit
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.image_puller import image_id, pull_image
 from podwire.agents.kubelet.logs import PodLogs, last_output
@@ -54,6 +54,8 @@ T = TypeVar("T")
 
 # runc's exit code if the container's program does not exist.
 EXIT_START_ERROR = 128
+# The grace period of a pod that is evicted for its volumes (immediateEvictionGracePeriodSeconds).
+EVICTION_GRACE_S = 1
 
 
 class PodWorker:
@@ -183,6 +185,16 @@ class PodWorker:
         """Check the pod's deadline again, and end its backoffs, which are wall-clock times."""
         self.record.end_waits()
         self._wake.set()
+
+    def enforce_size_limits(self) -> None:
+        """Evict the pod if one of its emptyDir volumes has grown beyond its sizeLimit."""
+        if self.record.ended_early or self.record.terminating:
+            return
+        size_of = functools.partial(self._node.content.volume_size, self.pod)
+        if message := exceeded_size_limit(self.pod, size_of):
+            self.record.ended_early = (texts.EVICTED, message)
+            self._event("Warning", texts.EVICTED, message)
+            self._resync()
 
     def _resync(self) -> None:
         self._wake.set()
@@ -472,7 +484,11 @@ class PodWorker:
 
     def _grace_s(self) -> float:
         """How long a container has to end."""
-        return 0 if self._removed else self.pod.grace_s
+        if self._removed:
+            return 0
+        if self.record.ended_early and self.record.ended_early[0] == texts.EVICTED:
+            return min(self.pod.grace_s, EVICTION_GRACE_S)
+        return self.pod.grace_s
 
     # Taking the pod down
 

@@ -216,7 +216,9 @@ def _env_value(
     if "fieldRef" in source:
         return field_value(source["fieldRef"]["fieldPath"], pod, config, pod_ips)
     if "resourceFieldRef" in source:
-        return resource_value(source["resourceFieldRef"], container, config)
+        reference = source["resourceFieldRef"]
+        owner = container_named(pod, reference.get("containerName") or container.name)
+        return resource_value(reference, owner, config)
     for field, kind in (("configMapKeyRef", "configmap"), ("secretKeyRef", "secret")):
         reference = source.get(field)
         if reference is None:
@@ -233,6 +235,14 @@ def _env_value(
         where = "ConfigMap" if kind == "configmap" else "Secret"
         raise ContainerConfigError(f"couldn't find key {key} in {where} {pod.namespace}/{name}")
     return None
+
+
+def container_named(pod: PodSpec, name: str | None) -> ContainerSpec:
+    """Return the container that a resourceFieldRef names; ContainerConfigError if there is none."""
+    for container in pod.all_containers:
+        if container.name == name:
+            return container
+    raise ContainerConfigError(f"container {name} not found")
 
 
 def resource_value(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord, State, Termination
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN
-from podwire.agents.kubelet.core.texts import DEADLINE_EXCEEDED
+from podwire.agents.kubelet.core.texts import DEADLINE_EXCEEDED, EVICTED
 from podwire.emulator.kube.client.meta import parse_time, pod_ips
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def recover_record(pod: PodSpec, now: float) -> PodRecord:
         why[0] == FORBIDDEN or not status.get("containerStatuses")
     ):
         record.rejected = why
-    elif why == DEADLINE_EXCEEDED:
+    elif why == DEADLINE_EXCEEDED or why[0] == EVICTED:
         record.ended_early = why
     sections = [
         each

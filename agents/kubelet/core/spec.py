@@ -78,6 +78,7 @@ class ContainerSpec(NamedTuple):
     tty: bool
     always_restarted: bool
     read_only_root: bool
+    # Where it has no limit of its own, it has that of its pod.
     resources: Mapping[str, Any]
     # The container's securityContext over the pod's.
     security: Mapping[str, Any]
@@ -94,9 +95,15 @@ class ContainerSpec(NamedTuple):
 
     @classmethod
     def parse(
-        cls, section: Mapping[str, Any], pod_security: Mapping[str, Any] | None = None
+        cls,
+        section: Mapping[str, Any],
+        pod_security: Mapping[str, Any] | None = None,
+        pod_limits: Mapping[str, Any] | None = None,
     ) -> ContainerSpec:
-        """Read one entry of ``spec.containers``, and the pod's securityContext."""
+        """Read one entry of ``spec.containers``, with the pod's securityContext and limits."""
+        resources = section.get("resources") or {}
+        if pod_limits:
+            resources = {**resources, "limits": {**pod_limits, **(resources.get("limits") or {})}}
         return cls(
             name=section["name"],
             image=section.get("image", ""),
@@ -115,7 +122,7 @@ class ContainerSpec(NamedTuple):
             read_only_root=bool(
                 (section.get("securityContext") or {}).get("readOnlyRootFilesystem")
             ),
-            resources=section.get("resources") or {},
+            resources=resources,
             security={**(pod_security or {}), **(section.get("securityContext") or {})},
             readiness=ProbeSpec.parse(section.get("readinessProbe")),
             liveness=ProbeSpec.parse(section.get("livenessProbe")),
@@ -169,9 +176,11 @@ class PodSpec(NamedTuple):
         if deleting and meta.get("deletionGracePeriodSeconds") is not None:
             grace = meta["deletionGracePeriodSeconds"]
         security = spec.get("securityContext")
+        limits = (spec.get("resources") or {}).get("limits")
 
         def containers(field: str) -> tuple[ContainerSpec, ...]:
-            return tuple(ContainerSpec.parse(each, security) for each in spec.get(field) or ())
+            sections = spec.get(field) or ()
+            return tuple(ContainerSpec.parse(each, security, limits) for each in sections)
 
         return cls(
             uid=meta["uid"],

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.record import State
-from podwire.emulator.kube.apimachinery.objects import condition_of, items
+from podwire.emulator.kube.apimachinery.objects import condition_of, dig, items
 from podwire.emulator.kube.apimachinery.qos import pod_qos_class
 from podwire.emulator.kube.client.meta import format_time
 
@@ -120,8 +120,8 @@ def own_status(status: Object) -> Object:
 
 
 def qos_class(pod: PodSpec) -> str:
-    """Guaranteed, Burstable or BestEffort, from cpu and memory alone."""
-    return pod_qos_class(pod.obj["spec"])
+    """Guaranteed, Burstable or BestEffort; the class that the API server has set cannot change."""
+    return str(dig(pod.obj, "status", "qosClass") or pod_qos_class(pod.obj["spec"]))
 
 
 def closed_readiness_gates(pod: PodSpec) -> list[str]:

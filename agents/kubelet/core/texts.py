@@ -15,6 +15,7 @@ PORTS_TAKEN = (
     "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports",
 )
 
+EVICTED = "Evicted"
 DEADLINE_EXCEEDED = (
     "DeadlineExceeded",
     "Pod was active on the node longer than the specified deadline",

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.kubelet.core.environment import (
     ContainerConfigError,
     byte_data,
+    container_named,
     field_value,
     resource_value,
 )
 from podwire.agents.kubelet.core.tokens import token_spec
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.apimachinery import quantity
 from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
 
 if TYPE_CHECKING:
@@ -52,6 +54,8 @@ class VolumeFiles(NamedTuple):
     in_memory: bool = False
     host_path: str = ""
     host_type: str = ""
+    size_limit: int = 0
+    """The bytes that an emptyDir may have; 0 without a limit."""
 
 
 def volume_sources(pod: PodSpec) -> tuple[tuple[str, str], ...]:
@@ -157,7 +161,33 @@ def _volume(
         in_memory=in_memory,
         host_path=str(host.get("path") or ""),
         host_type=str(host.get("type") or ""),
+        size_limit=size_limit(volume),
     )
+
+
+def size_limit(volume: Mapping[str, Any]) -> int:
+    """Return the bytes that an emptyDir may have; 0 without a limit, and for other volumes."""
+    limit = (volume.get("emptyDir") or {}).get("sizeLimit")
+    return int(quantity.parse(limit)) if limit else 0
+
+
+def exceeded_size_limit(pod: PodSpec, size_of: Callable[[str], int]) -> str:
+    """Return the message with which a pod is evicted for an emptyDir that is too large, or ""."""
+    for volume in pod.volumes:
+        limit = size_limit(volume)
+        if limit and size_of(volume["name"]) > limit:
+            written = volume["emptyDir"]["sizeLimit"]
+            return f'Usage of EmptyDir volume "{volume["name"]}" exceeds the limit "{written}". '
+    return ""
+
+
+def read_only_claims(pod: PodSpec) -> set[str]:
+    """Return the volumes whose claim is read-only in every container, whatever its mount asks."""
+    return {
+        volume["name"]
+        for volume in pod.volumes
+        if (volume.get("persistentVolumeClaim") or {}).get("readOnly")
+    }
 
 
 def _mode(section: Mapping[str, Any]) -> int:
@@ -225,11 +255,7 @@ def _downward(
     if "fieldRef" in item:
         return field_value(item["fieldRef"]["fieldPath"], pod, config, pod_ips)
     reference = item["resourceFieldRef"]
-    wanted = reference.get("containerName")
-    for container in pod.all_containers:
-        if container.name == wanted:
-            return resource_value(reference, container, config)
-    raise ContainerConfigError(f"container {wanted} not found")
+    return resource_value(reference, container_named(pod, reference.get("containerName")), config)
 
 
 def _keys(section: Mapping[str, Any], kind: str, lookup: Lookup) -> dict[str, bytes]:

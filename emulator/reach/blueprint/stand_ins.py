@@ -33,7 +33,7 @@ Port = tuple[int, str]
 IMAGE: Final = "podwire/stand-in:1"
 _KEPT: Final = (
     *("affinity", "nodeName", "nodeSelector", "tolerations", "topologySpreadConstraints"),
-    *("dnsConfig", "dnsPolicy", "hostAliases", "hostname", "setHostnameAsFQDN", "subdomain"),
+    *("dnsConfig", "dnsPolicy", "hostAliases", "hostname", "subdomain"),
     *("hostNetwork", "serviceAccountName"),
 )
 _PORT_FIELDS: Final = ("name", "containerPort", "protocol", "hostPort", "hostIP")
@@ -93,6 +93,9 @@ class StandIns:
         """Adapt a spec's node name and affinity to the cluster's nodes."""
         if "nodeName" in spec:
             spec["nodeName"] = self.node_names[spec["nodeName"]]
+            # The kubelet would reject the pod for labels that this cluster's node may lack.
+            spec.pop("nodeSelector", None)
+            spec.get("affinity", {}).pop("nodeAffinity", None)
         elif self.added_node and _notices_added_node(spec):
             required = sub(_node_affinity(spec), REQUIRED)
             elsewhere = node_name_term("NotIn", self.added_node)

@@ -67,6 +67,8 @@ class MemoryFiles:
     directory_mode = 0o755
     is_from_api = False
     is_tmpfs = False
+    # The size of a tmpfs in bytes; 0 if only the general limits apply.
+    capacity = 0
     # The user and group that make files through it, and the group of all files of a volume.
     user = (0, 0)
     group = 0
@@ -189,6 +191,10 @@ class MemoryFiles:
         kept = (content for content, _ in self._files.values())
         return sum(len(content) for content in kept if not isinstance(content, LargeFile))
 
+    def total_size(self) -> int:
+        """Bytes of all files, in memory and on disk, without mounted volumes."""
+        return sum(len(content) for content, _ in self._files.values())
+
     def size(self, path: str) -> int:
         """The file's size."""
         return 0 if normalize(path) in DEVICES else len(self._content(path))
@@ -235,6 +241,10 @@ class MemoryFiles:
         )
         if used + size > (self._disk_limit if to_disk else self._limit):
             raise linux.error(linux.ENOSPC, path=name)
+        if self.capacity:
+            replaced = len(self._files[name][0]) if name in self._files else 0
+            if self.total_size() - replaced + size > self.capacity:
+                raise linux.error(linux.ENOSPC, path=name)
         if isinstance(before, LargeFile):
             before.append(data)
             return before

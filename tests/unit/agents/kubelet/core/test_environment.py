@@ -207,3 +207,24 @@ def test_a_sub_path_stays_inside_its_volume() -> None:
 def test_the_downward_api_writes_each_annotation_as_one_quoted_line() -> None:
     pod = pod_spec(metadata={"annotations": {"applied": '{"a":"\\"}\n'}})
     assert field_value("metadata.annotations", pod, CONFIG, ()) == r'applied="{\"a\":\"\\\"}\n"'
+
+
+def test_a_limit_is_that_of_the_named_container_or_else_of_the_pod() -> None:
+    def limit_of(name: str | None) -> dict[str, Any]:
+        reference = {"resource": "limits.cpu", "containerName": name}
+        return {"name": name or "own", "valueFrom": {"resourceFieldRef": reference}}
+
+    reader = container(env=[limit_of(None), limit_of("other")])
+    other = container("other", resources={"limits": {"cpu": "1"}})
+    pod = pod_spec(containers=[reader, other], resources={"limits": {"cpu": "3"}})
+    env = container_environment(
+        pod,
+        pod.containers[0],
+        CONFIG,
+        image_env={},
+        services=(),
+        lookup=lambda kind, name: None,
+        hostname="host",
+        pod_ips=(),
+    )
+    assert (env["own"], env["other"]) == ("3", "1")
