@@ -90,6 +90,7 @@ nav:
       - extension-api.md
       - cluster-file.md
       - features.md
+      - fields.md
       - findings.md
       - benchmarks.md
       - evaluation.md

@@ -73,3 +73,5 @@ class ControllersConfig:
     """Which controllers run: folders of this package, or modules elsewhere (see ``table``)."""
     not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()
     """Returns warnings about the parts of an object that the cluster's network ignores."""
+    upstream: bool = False
+    """Whether the real API server, scheduler and controller manager run with these controllers."""

@@ -60,7 +60,6 @@ CONTROLLERS: Final = (
     "endpoints",
     "endpointslice",
     "endpointslicemirroring",
-    "sctp",
     "notemulated",
     "loadbalancer",
     "announcer",

@@ -9,6 +9,7 @@ from docs.tools import (
     api_reference,
     cli_reference,
     cluster_reference,
+    field_reference,
     finding_reference,
     sync_stub,
 )
@@ -26,6 +27,7 @@ def generated() -> dict[str, str]:
         "docs/python-api.md": api_reference.generate(),
         "docs/extension-api.md": api_reference.generate_extensions(),
         "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
+        "docs/fields.md": field_reference.generate(),
         "docs/findings.md": finding_reference.generate(),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
         "chart/files/cluster.schema.json": _chart_schema(),

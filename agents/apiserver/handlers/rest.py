@@ -23,6 +23,7 @@ from podwire.emulator.kube.apimachinery.objects import Object, apart, dig, dump_
 from podwire.emulator.kube.apimachinery.patch import serverside
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.rest import EVENT_BATCH
+from podwire.emulator.kube.fields.gaps import find_gaps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -150,6 +151,9 @@ class Rest:
         )
         if not call.subresource:
             found += self._not_emulated(call.resource.kind, obj)
+            gaps = find_gaps(call.resource.group, call.resource.kind, obj)
+            # A group's admission may have reported the same field.
+            found += tuple(gap.text for gap in gaps if gap.text not in found)
         repeats = strategy.advises_on_update
         if repeats is None:
             repeats = strategy.has_generation

@@ -1,1 +1,1 @@
-"""Warns about annotations and objects that are accepted but have no effect."""
+"""Warns about fields, annotations and objects that are accepted but have no effect."""

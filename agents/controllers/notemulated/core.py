@@ -1,6 +1,7 @@
-"""Finds the annotations and objects that have no effect on a cluster's network; pure.
+"""Finds the annotations and objects that have no effect, and builds the Events about them; pure.
 
-The API server returns the same texts as warnings.
+Fields that have no effect come from the table in ``kube/fields``.  The built-in API server returns
+the same texts as warnings.
 """
 
 from __future__ import annotations
@@ -10,7 +11,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
-from podwire.emulator.kube.client.meta import object_reference, uid_of
+from podwire.emulator.kube.client.meta import controller_of, object_reference, uid_of
+from podwire.emulator.kube.fields.entries import REASON
+from podwire.emulator.kube.fields.gaps import find_gaps
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
 from podwire.emulator.userland.ingress.core.rules import ANNOTATIONS as NGINX_ANNOTATIONS
@@ -31,7 +34,6 @@ if TYPE_CHECKING:
     # Returns the warnings about an object of a kind.
     Check = Callable[[str, Object], tuple[str, ...]]
 
-REASON: Final = "NotEmulated"
 # The API server's limit for the note of an Event.
 MAX_MESSAGE: Final = 1024
 NO_POLICIES: Final = (
@@ -176,3 +178,34 @@ def warning(
     earlier = check(resource.kind, old) if old is not None and uid_of(old) == uid_of(new) else ()
     message = "; ".join(text for text in found if text not in earlier)[:MAX_MESSAGE]
     return Emit(object_reference(new, resource), "Warning", REASON, message) if message else None
+
+
+def field_warnings(
+    resource: Resource, old: Object | None, new: Object | None, *, upstream: bool
+) -> list[Emit]:
+    """Return one Event for each reason among the fields without an effect that a change adds.
+
+    With ``upstream``, the real control plane runs, which implements its own fields.
+    """
+    if new is None or _has_template_of_owner(resource, new):
+        return []
+    earlier = set()
+    if old is not None and uid_of(old) == uid_of(new):
+        if old.get("spec") == new.get("spec"):
+            return []
+        earlier = {gap.text for gap in find_gaps(resource.group, resource.kind, old)}
+    texts: dict[str, list[str]] = {}
+    for gap in find_gaps(resource.group, resource.kind, new):
+        if gap.text not in earlier and not (upstream and gap.entry.by_control_plane):
+            texts.setdefault(gap.entry.reason, []).append(gap.text)
+    return [
+        Emit(object_reference(new, resource), "Warning", reason, "; ".join(found)[:MAX_MESSAGE])
+        for reason, found in texts.items()
+    ]
+
+
+def _has_template_of_owner(resource: Resource, obj: Object) -> bool:
+    """Return whether an object only repeats a Deployment or CronJob, which has the Event."""
+    if resource.kind not in ("ReplicaSet", "Job"):
+        return False
+    return (controller_of(obj) or {}).get("kind") in ("Deployment", "CronJob")

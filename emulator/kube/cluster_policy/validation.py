@@ -11,7 +11,9 @@ from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items
 from podwire.emulator.kube.apimachinery.resources import Strategy
 from podwire.emulator.kube.apimachinery.schema.structural import fill_in, validate
 from podwire.emulator.kube.cluster_policy.definitions import SCHEMAS
-from podwire.emulator.kube.cluster_policy.kinds import CLUSTER, PEERS
+from podwire.emulator.kube.cluster_policy.kinds import CLUSTER, GROUP, PEERS
+from podwire.emulator.kube.fields.entries import REASON
+from podwire.emulator.kube.fields.gaps import find_gaps
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,7 +21,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
 
-_EXPERIMENTAL: Final = ("nodes", "domainNames")
 _OF_PODS: Final = ("namespaceSelector", "podSelector")
 
 
@@ -39,12 +40,9 @@ def errors(policy: Object) -> list[FieldError]:
 
 def unenforced(policy: Object) -> list[str]:
     """Return one line for each peer that is not emulated."""
-    return [
-        f"{path}.{field} is not emulated: this peer matches no traffic"
-        for path, peer in _peers(policy)
-        for field in _EXPERIMENTAL
-        if peer.get(field) is not None
-    ]
+    gaps = find_gaps(GROUP, policy["kind"], policy)
+    # SCTP ports have another reason; their rules are enforced.
+    return [gap.text for gap in gaps if gap.entry.reason == REASON]
 
 
 def omissions(policy: Object) -> list[str]:

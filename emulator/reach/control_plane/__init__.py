@@ -20,7 +20,7 @@ OMITTED: Final = (
     # No owner and no namespace is ever deleted.
     *("garbagecollector", "namespace"),
     # No probe and no explanation reads what they write.
-    *("endpoints", "sctp", "notemulated", "clusterroleaggregation"),
+    *("endpoints", "notemulated", "clusterroleaggregation"),
 )
 NEEDED_CONTROLLERS: Final = (
     *(f"{__name__}.{name}" for name in _REPLACED),

@@ -43,6 +43,7 @@ spec:
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*SCTP is not emulated")
 def test_rules_are_written_and_each_object_is_warned_about_once() -> None:
     async def scenario() -> tuple[str, list[tuple[str, str, int]]]:
         async with podwire.Cluster(nodes=2, network="weave", dns=False, time="virtual") as cluster:

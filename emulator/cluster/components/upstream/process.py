@@ -45,7 +45,6 @@ ADD_ON_CONTROLLERS: Final = (
     "gateway",
     "persistentvolume",
     "podcidr",
-    "sctp",
     "notemulated",
 )
 
@@ -150,6 +149,7 @@ class _ControlPlane:
             client = RestClient(config.controllers, user_agent="podwire")
             group.create_task(install(config.system_pods, client, env), name="system-pods")
         controllers = controllers_config(config, plane, RestClient)
+        controllers = dataclasses.replace(controllers, upstream=True)
         group.create_task(
             run_controllers(controllers, readiness.env_of("controllers")), name="controllers"
         )

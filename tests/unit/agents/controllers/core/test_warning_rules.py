@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from podwire.agents.controllers.notemulated.core import NO_POLICIES, findings, warning
-from podwire.agents.controllers.sctp import core as sctp
-from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
+from podwire.agents.controllers.notemulated.core import (
+    NO_POLICIES,
+    field_warnings,
+    findings,
+    warning,
+)
+from podwire.agents.controllers.notemulated.loop import WITH_GAPS
+from podwire.emulator.kube.client.resource import PODS, REPLICASETS, SERVICES, STATEFULSETS
+from podwire.emulator.kube.cluster_policy.kinds import GROUP as CLUSTER_POLICIES
+from podwire.emulator.kube.fields.gaps import fields_of, gap_of
+from podwire.emulator.kube.fields.table import TABLE
 from tests.support.cluster.controller_values import Object, obj
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.fields.entries import Fields
 
 SCTP = {"ports": [{"port": 1}, {"port": 2, "protocol": "SCTP"}]}
 
@@ -110,22 +123,56 @@ def test_an_event_has_only_the_warnings_that_are_new_for_this_object() -> None:
     )
 
 
-def test_sctp_is_found_in_services_policies_and_host_ports() -> None:
-    assert sctp.uses_sctp(SERVICES, obj(spec=SCTP))
-    assert not sctp.uses_sctp(SERVICES, obj(spec={"ports": [{"port": 1}]}))
-    assert not sctp.uses_sctp(SERVICES, {})
-    for direction in ("ingress", "egress"):
-        assert sctp.uses_sctp(NETWORKPOLICIES, obj(spec={direction: [{}, SCTP]}))
-    ports = [{"containerPort": 1, "hostPort": 1}, {"containerPort": 2, "protocol": "SCTP"}]
-    pod = obj(spec={"containers": [{"ports": ports}]})
-    assert not sctp.uses_sctp(PODS, pod)
-    ports[1]["hostPort"] = 2
-    assert sctp.uses_sctp(PODS, pod)
+def events(
+    resource: Resource, old: Object | None, new: Object | None, *, upstream: bool = False
+) -> list[tuple[str, list[str]]]:
+    """Return the reason of each Event about fields, and the fields that it names."""
+    emitted = field_warnings(resource, old, new, upstream=upstream)
+    assert all(each.type == "Warning" for each in emitted)
+    return [(each.reason, re.findall(r"(\S+) is not emulated", each.message)) for each in emitted]
 
 
-def test_sctp_is_reported_when_an_object_begins_to_use_it() -> None:
+def test_a_field_is_reported_when_an_object_begins_to_use_it() -> None:
     using = obj(spec=SCTP)
     for old in (None, obj(), obj(spec=SCTP, uid="predecessor")):
-        assert sctp.warning(SERVICES, old, using).reason == "SCTPNotEmulated"
-    for old, new in ((using, using), (using, None), (None, obj())):
-        assert sctp.warning(SERVICES, old, new) is None
+        assert events(SERVICES, old, using) == [
+            ("SCTPNotEmulated", ["spec.ports[1].protocol=SCTP"])
+        ]
+    edited = obj(spec=SCTP | {"type": "NodePort"})
+    for old, new in ((using, using), (using, edited), (using, None), (None, obj())):
+        assert events(SERVICES, old, new) == []
+
+
+def test_the_fields_of_one_reason_share_an_event() -> None:
+    container = {"ports": [{"hostPort": 1, "protocol": "SCTP"}]}
+    pod = obj(spec={"hostPID": True, "containers": [container], "hostIPC": True})
+    assert events(PODS, None, pod) == [
+        ("NotEmulated", ["spec.hostPID", "spec.hostIPC"]),
+        ("SCTPNotEmulated", ["spec.containers[0].ports[0].protocol=SCTP"]),
+    ]
+    (long,) = field_warnings(PODS, None, obj(spec={"volumes": [{"nfs": {}}] * 30}), upstream=False)
+    assert len(long.message) == 1024
+
+
+def test_with_the_real_control_plane_only_what_nodes_ignore_is_reported() -> None:
+    strategy = {"rollingUpdate": {"maxUnavailable": 2}}
+    owner = obj(spec={"template": {"spec": {"hostPID": True}}, "updateStrategy": strategy})
+    of_nodes = "spec.template.spec.hostPID"
+    both = [of_nodes, "spec.updateStrategy.rollingUpdate.maxUnavailable"]
+    assert events(STATEFULSETS, None, owner) == [("NotEmulated", both)]
+    assert events(STATEFULSETS, None, owner, upstream=True) == [("NotEmulated", [of_nodes])]
+
+
+def test_a_replica_set_does_not_repeat_the_event_of_its_deployment() -> None:
+    spec = {"template": {"spec": {"hostPID": True}}}
+    owners = [{"kind": "Deployment", "controller": True}]
+    assert events(REPLICASETS, None, obj(spec=spec, ownerReferences=owners)) == []
+    assert len(events(REPLICASETS, None, obj(spec=spec))) == 1
+
+
+def test_the_controller_watches_every_built_in_kind_that_can_draw_a_warning() -> None:
+    def can_warn(fields: Fields) -> bool:
+        return any(gap_of(entry) or can_warn(fields_of(entry)) for entry in fields.values())
+
+    kinds = {key for key in TABLE if can_warn(TABLE[key]) and key[0] != CLUSTER_POLICIES}
+    assert kinds == {(each.group, each.kind) for each in WITH_GAPS}

@@ -1,1 +1,0 @@
-"""Warns about objects that use SCTP."""
