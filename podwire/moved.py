@@ -267,6 +267,7 @@ LATER: Final = (
     ("emulator.cluster.diagnosis", "emulator.diagnosis"),
     ("emulator.cluster.map", "emulator.map"),
     ("agents.node.gateway", "agents.node.boundary"),
+    ("agents.apiserver.proxy.spdy", "emulator.kube.streaming.spdy"),
     ("emulator.cluster.multihost.gateway", "emulator.cluster.multihost.interconnect"),
     ("emulator.host.control.gateway", "emulator.host.control.interconnect"),
     ("etcd.server.gateway", "etcd.server.json_api"),

@@ -51,6 +51,8 @@ class KubeletConfig:
     shares_port: bool = False
     tls_cert: str = ""
     tls_key: str = ""
+    # The path of the CA whose client certificates are accepted too, for the real API server.
+    client_ca: str = ""
     token: str = field(default="", repr=False)
     behavior: KubeletBehavior = MODERN.kubelet
     # The command-line tools in containers.

@@ -79,6 +79,8 @@ class NodeConfig:
     cluster_dns: int | None
     relays: tuple[Relay, ...]
     etcd_access: EtcdAccess = NO_ACCESS
+    # The path of the CA of the real API server's client certificate; empty for the built-in one.
+    kubelet_client_ca: str = ""
     labels: dict[str, str] = field(default_factory=dict)
     taints: tuple[dict[str, str], ...] = ()
     is_schedulable: bool = True

@@ -56,6 +56,7 @@ def kubelet_config(
         shares_port=bool(config.cluster_range),
         tls_cert=str(config.kubelet_cert),
         tls_key=str(config.kubelet_key),
+        client_ca=config.kubelet_client_ca,
         token=config.kubelet_token,
         behavior=config.era.kubelet,
         tools=config.era.tools,

@@ -1,22 +1,36 @@
-"""kubectl exec and attach over a WebSocket: the channels of v4 and v5.channel.k8s.io.
+"""kubectl exec and attach: runs a command with the channels of a client.
 
-Each message starts with its channel: 0 stdin, 1 stdout, 2 stderr, 3 the closing Status, 4 resize,
-and in v5 255 followed by the number of a channel that is closed
+The client connects with a WebSocket or, like the real API server, with SPDY.  On a WebSocket, each
+message starts with its channel: 0 stdin, 1 stdout, 2 stderr, 3 the closing Status, 4 resize, and in
+v5 255 followed by the number of a channel that is closed
 (k8s.io/apimachinery/pkg/util/remotecommand, k8s.io/apiserver/pkg/util/wsstream).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, Protocol
 
 from aiohttp import WSMsgType, web
 
+from podwire.emulator.kube.streaming.channels import (
+    CLOSE,
+    ERROR,
+    RESIZE,
+    SPDY_PROTOCOLS,
+    STDERR,
+    STDIN,
+    STDOUT,
+    V4,
+    WEBSOCKET_PROTOCOLS,
+    result_message,
+)
 from podwire.emulator.userland.shell.context import Pipe
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
     from podwire.emulator.userland.program_io import ByteSink
 
@@ -26,10 +40,8 @@ if TYPE_CHECKING:
         Coroutine[None, None, int],
     ]
 
-PROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
-STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 # One frame from a client; kubectl sends at most 32 KiB.
-MAX_MESSAGE_BYTES = 1024 * 1024
+MAX_MESSAGE_BYTES: Final = 1024 * 1024
 INTERRUPT = b"\x03"
 END_OF_INPUT = b"\x04"
 
@@ -95,15 +107,87 @@ class Window:
             self._show(*self._size)
 
 
+class StreamOptions(NamedTuple):
+    """The streams that a client asks for."""
+
+    stdin: bool
+    stdout: bool
+    stderr: bool
+    tty: bool
+
+    @classmethod
+    def parse(cls, query: Mapping[str, str]) -> StreamOptions:
+        """Read a request's query.
+
+        The real API server names each wanted stream: ``input``, ``output`` and ``error``.  The
+        built-in one passes on its client's names, and output is then sent unless it is turned off.
+        """
+
+        def is_on(name: str) -> bool:
+            return query.get(name) in ("true", "1")
+
+        def is_off(name: str) -> bool:
+            return query.get(name, "").lower() in ("false", "0")
+
+        if any(name in query for name in ("input", "output", "error")):
+            return cls(is_on("input"), is_on("output"), is_on("error"), is_on("tty"))
+        return cls(is_on("stdin"), not is_off("stdout"), not is_off("stderr"), is_on("tty"))
+
+
+class _Client(Protocol):
+    """The connection to a client, over either transport."""
+
+    @property
+    def closed(self) -> bool:
+        """Whether the connection is known to be closed."""
+
+    async def receive(self) -> tuple[int, bytes] | None:
+        """Return the next message and its channel, or None when the client has disconnected."""
+
+    async def send(self, channel: int, data: bytes) -> None:
+        """Write to a channel; raises ConnectionError."""
+
+    async def finish(self, status: bytes) -> None:
+        """Send the closing Status and end the connection; raises ConnectionError."""
+
+
+class _WebSocketClient:
+    """A ``_Client`` on a WebSocket."""
+
+    def __init__(self, socket: web.WebSocketResponse) -> None:
+        self._socket = socket
+
+    @property
+    def closed(self) -> bool:
+        return self._socket.closed
+
+    async def receive(self) -> tuple[int, bytes] | None:
+        async for message in self._socket:
+            if message.type == WSMsgType.TEXT:
+                data = str(message.data).encode()
+            elif message.type == WSMsgType.BINARY:
+                data = bytes(message.data)
+            else:
+                break
+            if data:
+                return data[0], data[1:]
+        return None
+
+    async def send(self, channel: int, data: bytes) -> None:
+        await self._socket.send_bytes(bytes([channel]) + data)
+
+    async def finish(self, status: bytes) -> None:
+        await self.send(ERROR, result_message(status, self._socket.ws_protocol or V4))
+        await self._socket.close()
+
+
 class _Channel:
     """A sink that sends frames of one channel, in order and with back pressure."""
 
-    def __init__(
-        self, socket: web.WebSocketResponse, channel: int, *, tty: bool, is_wanted: bool = True
-    ) -> None:
+    def __init__(self, client: _Client, channel: int, *, tty: bool, is_wanted: bool) -> None:
         self._is_wanted = is_wanted
-        self._socket = socket
-        self._head = bytes([channel])
+        self._client = client
+        self._channel = channel
         self._tty = tty
         self._pending = bytearray()
         self._sending = asyncio.Lock()
@@ -118,10 +202,10 @@ class _Channel:
             if not self._pending:
                 return
             data, self._pending = bytes(self._pending), bytearray()
-            if self._socket.closed:
+            if self._client.closed:
                 raise BrokenPipeError
             try:
-                await self._socket.send_bytes(self._head + data)
+                await self._client.send(self._channel, data)
             except ConnectionError:
                 raise BrokenPipeError from None
 
@@ -171,62 +255,81 @@ class _Input:
         await self._pipe.drain()
 
 
+def asks_for_spdy(request: web.BaseRequest) -> bool:
+    """Whether a request asks for an upgrade to SPDY."""
+    return request.headers.get("Upgrade", "").lower() == "spdy/3.1"
+
+
 async def serve_streams(
-    request: web.Request,
-    session: Session,
-    *,
-    stdin: bool,
-    tty: bool,
-    failure: str = "",
-    window: Window | None = None,
+    request: web.Request, session: Session, *, failure: str = "", window: Window | None = None
 ) -> web.WebSocketResponse:
     """Upgrade and run ``session``; ``failure`` is sent instead when it cannot be started.
 
     ``window`` is for a program with a real terminal, which reads and writes bytes unchanged.
+    Raises StatusError before the upgrade.
     """
+    options = StreamOptions.parse(request.query)
+
+    async def serve(client: _Client) -> None:
+        # The client may disconnect at any time.
+        with contextlib.suppress(ConnectionError):
+            if failure:
+                await client.finish(error_status(failure))
+            else:
+                await _run(client, session, options, window)
+
+    if asks_for_spdy(request):
+        await _serve_spdy(request, options, serve)
     socket = web.WebSocketResponse(
-        protocols=PROTOCOLS, max_msg_size=MAX_MESSAGE_BYTES, compress=False
+        protocols=WEBSOCKET_PROTOCOLS, max_msg_size=MAX_MESSAGE_BYTES, compress=False
     )
     await socket.prepare(request)
-    if failure:
-        await socket.send_bytes(bytes([ERROR]) + error_status(failure))
-        await socket.close()
-        return socket
-    edits = tty and window is None
-    # A client may ask for one of the two only.
-    no_stdout, no_stderr = (
-        request.query.get(name, "").lower() in ("false", "0") for name in ("stdout", "stderr")
-    )
-    stdout = _Channel(socket, STDOUT, tty=edits, is_wanted=not no_stdout)
-    stderr = _Channel(
-        socket,
-        STDOUT if tty else STDERR,
-        tty=edits,
-        is_wanted=not (no_stdout if tty else no_stderr),
-    )
-    pipe = Pipe() if stdin else None
+    await serve(_WebSocketClient(socket))
+    return socket
+
+
+async def _serve_spdy(
+    request: web.Request, options: StreamOptions, serve: Callable[[_Client], Awaitable[None]]
+) -> NoReturn:
+    # Only the real API server speaks SPDY, so most nodes never need this code.
+    from podwire.emulator.kube.streaming.remote_command import SpdyChannels, expected_channels
+    from podwire.emulator.kube.streaming.upgrade import negotiate, upgraded
+
+    protocol = negotiate(request, SPDY_PROTOCOLS)
+    async with upgraded(request, protocol) as connection:
+        client = SpdyChannels(connection, protocol)
+        if await client.accept(expected_channels(protocol, **options._asdict())):
+            await serve(client)
+    raise AssertionError("the connection is no longer HTTP")
+
+
+async def _run(
+    client: _Client, session: Session, options: StreamOptions, window: Window | None
+) -> None:
+    """Run the command with the client's streams, and send its exit code."""
+    edits = options.tty and window is None
+    stdout = _Channel(client, STDOUT, tty=edits, is_wanted=options.stdout)
+    if options.tty:
+        stderr = _Channel(client, STDOUT, tty=edits, is_wanted=options.stdout)
+    else:
+        stderr = _Channel(client, STDERR, tty=edits, is_wanted=options.stderr)
+    pipe = Pipe() if options.stdin else None
     reader = None if pipe is None else pipe.reader
     interrupt = asyncio.Event()
     source = None if pipe is None else _Input(pipe, stdout if edits else None)
     async with asyncio.TaskGroup() as group:
         command = group.create_task(session(reader, stdout, stderr, interrupt), name="exec.command")
         receiver = group.create_task(
-            _receive(socket, source, interrupt, command, window), name="exec.receive"
+            _receive(client, source, interrupt, command, window), name="exec.receive"
         )
         flusher = group.create_task(_flush(stdout, stderr), name="exec.flush")
         await asyncio.wait([command])
         receiver.cancel()
         flusher.cancel()
-    if not socket.closed and not command.cancelled():
-        try:
-            await stdout.drain()
-            await stderr.drain()
-            await socket.send_bytes(bytes([ERROR]) + exit_status(command.result()))
-            await socket.close()
-        except (BrokenPipeError, ConnectionError):
-            # The client has disconnected.
-            pass
-    return socket
+    if not client.closed and not command.cancelled():
+        await stdout.drain()
+        await stderr.drain()
+        await client.finish(exit_status(command.result()))
 
 
 # How often to send output that the command does not flush, such as echoed keystrokes.
@@ -244,23 +347,15 @@ async def _flush(stdout: _Channel, stderr: _Channel) -> None:
 
 
 async def _receive(
-    socket: web.WebSocketResponse,
+    client: _Client,
     source: _Input | None,
     interrupt: asyncio.Event,
     command: asyncio.Task[int],
     window: Window | None,
 ) -> None:
     """Read the client's frames; when it disconnects, end the command, as a closed tty does."""
-    async for message in socket:
-        if message.type == WSMsgType.TEXT:
-            data = str(message.data).encode()
-        elif message.type == WSMsgType.BINARY:
-            data = bytes(message.data)
-        else:
-            break
-        if not data:
-            continue
-        channel, body = data[0], data[1:]
+    while (message := await client.receive()) is not None:
+        channel, body = message
         if channel == STDIN and source is not None and not source.ended:
             source.feed(body, interrupt)
             await source.drain()

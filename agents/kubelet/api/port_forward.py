@@ -1,9 +1,10 @@
-"""kubectl port-forward: connects a WebSocket to ports inside a pod.
+"""kubectl port-forward: connects a client to ports inside a pod, over a WebSocket or SPDY.
 
-The protocol is that of pkg/kubelet/cri/streaming/portforward/websocket.go: ``?port=80`` may be
-repeated; port *i* has channel 2i for data and 2i+1 for errors, and each channel begins with the
-port as two bytes, little endian.  A frame 255 with a channel's number closes the client's end of
-that channel, as in exec's v5.channel.k8s.io.
+On a WebSocket, the protocol is that of pkg/kubelet/cri/streaming/portforward/websocket.go:
+``?port=80`` may be repeated; port *i* has channel 2i for data and 2i+1 for errors, and each channel
+begins with the port as two bytes, little endian.  A frame 255 with a channel's number closes the
+client's end of that channel, as in exec's v5.channel.k8s.io.  For SPDY, which the real API server
+speaks, see emulator/kube/streaming/port_forward.py.
 """
 
 from __future__ import annotations
@@ -14,12 +15,16 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import WSMsgType, web
 
-from podwire.agents.kubelet.api.exec_stream import CLOSE, MAX_MESSAGE_BYTES
+from podwire.agents.kubelet.api.exec_stream import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.texts import forward_failed
+from podwire.emulator.kube.streaming.channels import CLOSE
+from podwire.emulator.net.addr import is_port
 from podwire.emulator.userland.shell.context import os_error_text
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.sandbox import Sandbox
+    from podwire.emulator.kube.streaming.port_forward import ForwardedConnection
+    from podwire.emulator.net.aio.relay import Stream
 
 PROTOCOLS: Final = ("v4.channel.k8s.io", "portforward.k8s.io")
 READ_BYTES: Final = 32 * 1024
@@ -39,9 +44,70 @@ def wanted_ports(request: web.Request) -> list[int]:
     if not words or len(words) > MAX_PORTS:
         raise web.HTTPBadRequest(text=f"query parameter 'port' is required 1 to {MAX_PORTS} times")
     for word in words:
-        if not (word.isascii() and word.isdigit() and 0 < int(word) < 65536):
+        if not is_port(word):
             raise web.HTTPBadRequest(text=f'unable to parse "{word}" as a port')
     return [int(word) for word in words]
+
+
+class _NotConnectedError(Exception):
+    """No program in the pod accepted the connection; the text is for the client."""
+
+
+async def _connect(sandbox: Sandbox, port: int) -> Stream:
+    """Connect to a port on the pod's loopback interface; raises _NotConnectedError."""
+    causes: list[str] = []
+    # As in containerd, IPv4 comes first even if the pod's own address is IPv6.
+    has_ipv6 = any(":" in ip for ip in sandbox.ips)
+    for host in ("127.0.0.1", "::1") if has_ipv6 else ("127.0.0.1",):
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                return await sandbox.network.open_connection(host, port)
+        except OSError as error:
+            causes.append(os_error_text(error).lower())
+    raise _NotConnectedError(forward_failed(port, sandbox.sandbox_id, sandbox.netns, *causes))
+
+
+async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
+    """Pass the client's bytes to the pod, or its end of file for ``b""``."""
+    if writer.is_closing():
+        return
+    with contextlib.suppress(OSError):
+        if data:
+            writer.write(data)
+            await writer.drain()
+        elif writer.can_write_eof():
+            writer.write_eof()
+
+
+async def _read(reader: asyncio.StreamReader) -> bytes:
+    """Return the pod's next bytes, or ``b""`` when it has closed or reset the connection."""
+    try:
+        return await reader.read(READ_BYTES)
+    except OSError:
+        return b""
+
+
+async def forward_connection(sandbox: Sandbox, connection: ForwardedConnection) -> str:
+    """Forward one connection of a SPDY client; return the reason for a failure, or ""."""
+    if not is_port(connection.port):
+        return f'unable to parse "{connection.port}" as a port'
+    try:
+        reader, writer = await _connect(sandbox, int(connection.port))
+    except _NotConnectedError as error:
+        return str(error)
+
+    async def to_pod() -> None:
+        while data := await connection.receive():
+            await _write(writer, data)
+        await _write(writer, b"")
+
+    with contextlib.closing(writer):
+        async with asyncio.TaskGroup() as group:
+            sending = group.create_task(to_pod(), name="forward.to_pod")
+            while data := await _read(reader):
+                await connection.send(data)
+            sending.cancel()
+    return ""
 
 
 class _Port:
@@ -58,14 +124,8 @@ class _Port:
     async def write(self, data: bytes) -> None:
         """Pass on bytes from the client; ``b""`` is their end."""
         writer = await self.connected
-        if writer is None or writer.is_closing():
-            return
-        with contextlib.suppress(OSError):
-            if data:
-                writer.write(data)
-                await writer.drain()
-            elif writer.can_write_eof():
-                writer.write_eof()
+        if writer is not None:
+            await _write(writer, data)
 
 
 async def serve_port_forward(request: web.Request, sandbox: Sandbox) -> web.WebSocketResponse:
@@ -110,24 +170,14 @@ async def _carry(socket: web.WebSocketResponse, port: _Port, sandbox: Sandbox) -
     try:
         for channel in (port.data, port.error):
             await socket.send_bytes(channel + port.number.to_bytes(2, "little"))
-        causes: list[str] = []
-        # As in containerd, IPv4 comes first even if the pod's own address is IPv6.
-        has_ipv6 = any(":" in ip for ip in sandbox.ips)
-        for host in ("127.0.0.1", "::1") if has_ipv6 else ("127.0.0.1",):
-            try:
-                async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                    reader, writer = await sandbox.network.open_connection(host, port.number)
-                break
-            except OSError as error:
-                causes.append(os_error_text(error).lower())
-        if writer is None:
-            text = forward_failed(port.number, sandbox.sandbox_id, sandbox.netns, *causes)
-            await socket.send_bytes(port.error + text.encode())
+        try:
+            reader, writer = await _connect(sandbox, port.number)
+        except _NotConnectedError as error:
+            await socket.send_bytes(port.error + str(error).encode())
             return
         port.connected.set_result(writer)
-        with contextlib.suppress(ConnectionResetError):
-            while data := await reader.read(READ_BYTES):
-                await socket.send_bytes(port.data + data)
+        while data := await _read(reader):
+            await socket.send_bytes(port.data + data)
     except ConnectionError:
         # The client has disconnected.
         return

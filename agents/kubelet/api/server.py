@@ -1,6 +1,6 @@
 """The kubelet's API on port 10250: logs, exec, attach, port-forward, proxy, pods, health, metrics.
 
-Clients must send the bearer token of the configuration; otherwise every path but /healthz is 401.
+Every path but /healthz needs credentials; see ``access.py``.
 """
 
 from __future__ import annotations
@@ -9,16 +9,21 @@ import asyncio
 import contextlib
 import functools
 import hashlib
-import hmac
 import os
 import ssl
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from podwire.agents.kubelet.api.exec_stream import Window, serve_streams
+from podwire.agents.kubelet.api.access import rejection
+from podwire.agents.kubelet.api.exec_stream import (
+    StreamOptions,
+    Window,
+    asks_for_spdy,
+    serve_streams,
+)
 from podwire.agents.kubelet.api.http_proxy import HttpProxy
-from podwire.agents.kubelet.api.port_forward import serve_port_forward
+from podwire.agents.kubelet.api.port_forward import forward_connection, serve_port_forward
 from podwire.agents.kubelet.api.tunnel import serve_tunnel
 from podwire.agents.kubelet.core.texts import exec_failed
 from podwire.agents.kubelet.logs import LogOptions, read_log
@@ -27,6 +32,7 @@ from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.base.waits import until_readable
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
+from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.net.aio.stack_http import ProxyAppRunner
 
@@ -40,6 +46,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.host.gate import Gate
     from podwire.emulator.host.sockets.peer_uid import GuardedSocket, PeerUidCheck
+    from podwire.emulator.kube.streaming.port_forward import ForwardedConnection
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.program_io import ByteSink
 
@@ -180,12 +187,16 @@ class KubeletServer:
     @web.middleware
     async def _authenticate(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if self._config.token and request.path != "/healthz":
-            given = request.headers.get("Authorization", "")
-            if not hmac.compare_digest(given.encode(), f"Bearer {self._config.token}".encode()):
-                return web.Response(status=401, text="Unauthorized")
+            authorization = request.headers.get("Authorization", "")
+            certificate = request.get_extra_info("peercert")
+            if rejected := rejection(self._config.token, authorization, certificate):
+                return web.Response(status=rejected.status, text=rejected.text)
         if self._config.until_reachable is not None:
             await self._config.until_reachable()
-        return await handler(request)
+        try:
+            return await handler(request)
+        except StatusError as error:
+            return web.Response(status=error.code, text=str(error))
 
     async def _healthz(self, request: web.Request) -> web.StreamResponse:
         return web.Response(text="ok")
@@ -270,7 +281,7 @@ class KubeletServer:
         if container is not None and not container.can_execute(command[0]):
             identity = f"{container.container_id} {self._clock.time()}"
             failure = exec_failed(command[0], hashlib.sha256(identity.encode()).hexdigest())
-        stdin, tty = _on(query, "stdin", "input"), _on(query, "tty")
+        tty = StreamOptions.parse(query).tty
         window = Window() if container is not None and container.has_terminals else None
 
         async def session(
@@ -291,23 +302,31 @@ class KubeletServer:
             )
             return code & 255
 
-        return await serve_streams(
-            request, session, stdin=stdin, tty=tty, failure=failure, window=window
-        )
+        return await serve_streams(request, session, failure=failure, window=window)
 
     async def _port_forward(self, request: web.Request) -> web.StreamResponse:
         worker = self._worker(request)
         if worker.sandbox is None:
             text = f'unable to forward: pod "{worker.pod.name}" has no sandbox\n'
             raise web.HTTPNotFound(text=text)
-        return await serve_port_forward(request, worker.sandbox)
+        if not asks_for_spdy(request):
+            return await serve_port_forward(request, worker.sandbox)
+        from podwire.emulator.kube.streaming.port_forward import serve_spdy
+
+        async def forward(connection: ForwardedConnection) -> str:
+            # The session may outlive the pod, or its first sandbox.
+            if worker.sandbox is None:
+                return f'unable to forward: pod "{worker.pod.name}" has no sandbox'
+            return await forward_connection(worker.sandbox, connection)
+
+        return await serve_spdy(request, forward)
 
     async def _tunnel(self, request: web.Request) -> web.StreamResponse:
         return await serve_tunnel(request, self._network)
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
         container, failure = self._container(request)
-        stdin, tty = _on(request.query, "stdin", "input"), _on(request.query, "tty")
+        tty = StreamOptions.parse(request.query).tty
         window = None
         if container is not None and container.has_terminals:
             window = Window()
@@ -335,9 +354,7 @@ class KubeletServer:
                     feeder.cancel()
             return 0
 
-        return await serve_streams(
-            request, session, stdin=stdin, tty=tty, failure=failure, window=window
-        )
+        return await serve_streams(request, session, failure=failure, window=window)
 
 
 async def _copy(source: Broadcast, sink: ByteSink, *, redraws: bool = False) -> None:
@@ -366,8 +383,8 @@ async def _feed(reader: asyncio.StreamReader, container: Container) -> None:
             container.input.close_write()
 
 
-def _on(query: Mapping[str, str], *names: str) -> bool:
-    return any(query.get(name) in ("true", "1") for name in names)
+def _on(query: Mapping[str, str], name: str) -> bool:
+    return query.get(name) in ("true", "1")
 
 
 def _log_options(query: Mapping[str, str], now: float) -> LogOptions:
@@ -401,23 +418,27 @@ def _tls(config: KubeletConfig) -> ssl.SSLContext | None:
     if not config.tls_cert or not HAS_TLS:
         return None
     try:
-        return server_context(config.tls_cert, config.tls_key)
+        return server_context(config.tls_cert, config.tls_key, config.client_ca)
     except (OSError, ssl.SSLError) as error:
         raise UsageError(
             f"kubelet {config.node_name}: certificate {config.tls_cert}: {error}"
         ) from None
 
 
-def server_context(cert: str, key: str) -> ssl.SSLContext:
+def server_context(cert: str, key: str, client_ca: str = "") -> ssl.SSLContext:
     """The TLS context for a certificate; processes share one that was made before their fork.
 
+    With ``client_ca``, clients may present a certificate of that CA.
     Raises OSError or SSLError if the files cannot be used.
     """
-    return _server_context(cert, key, os.stat(cert).st_mtime_ns)
+    return _server_context(cert, key, client_ca, os.stat(cert).st_mtime_ns)
 
 
 @functools.lru_cache(maxsize=1)
-def _server_context(cert: str, key: str, _changed_ns: int) -> ssl.SSLContext:
+def _server_context(cert: str, key: str, client_ca: str, _changed_ns: int) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(cert, key)
+    if client_ca:
+        context.load_verify_locations(client_ca)
+        context.verify_mode = ssl.CERT_OPTIONAL
     return context

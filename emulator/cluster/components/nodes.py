@@ -203,6 +203,11 @@ def _relays(plan: ClusterPlan) -> tuple[Relay, ...]:
     return (api_server, *etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints))
 
 
+def kubelet_client_ca(plan: ClusterPlan, credentials: Credentials) -> str:
+    """Return the CA of the kubelets' clients; only the real API server uses a certificate."""
+    return str(credentials.ca) if plan.spec.kubernetes else ""
+
+
 def node_config(
     plan: ClusterPlan,
     node: NodePlan,
@@ -226,6 +231,7 @@ def node_config(
         kubelet_cert=credentials.kubelet.cert,
         kubelet_key=credentials.kubelet.key,
         kubelet_token=credentials.token(KUBELET_CLIENT),
+        kubelet_client_ca=kubelet_client_ca(plan, credentials),
         root=plan.node_root(node.spec.name),
         control_socket=plan.socket(node.spec.name),
         pod_network=plan.spec.network,

@@ -25,7 +25,11 @@ from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
 from podwire.emulator.base.tls.buffers import WARM_UP_CONNECTIONS, warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
-from podwire.emulator.cluster.components.nodes import components_of, is_large_cluster
+from podwire.emulator.cluster.components.nodes import (
+    components_of,
+    is_large_cluster,
+    kubelet_client_ca,
+)
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.userland.images.table import default_registry
@@ -122,7 +126,8 @@ def configure(plan: ClusterPlan) -> dict[str, Component]:
 def _share_contexts(plan: ClusterPlan, credentials: Credentials) -> ssl.SSLContext | None:
     """Create the TLS contexts that all nodes use, and return the API client's."""
     with contextlib.suppress(OSError, ssl.SSLError):  # the kubelets report it
-        server_context(str(credentials.kubelet.cert), str(credentials.kubelet.key))
+        pair = credentials.kubelet
+        server_context(str(pair.cert), str(pair.key), kubelet_client_ca(plan, credentials))
     return kubeconfig(plan, credentials, NODE).ssl_context()
 
 

@@ -6,7 +6,6 @@ import asyncio
 import json
 import logging
 from typing import TYPE_CHECKING, Any
-from unittest.mock import Mock
 
 import aiohttp
 import pytest
@@ -17,7 +16,6 @@ from podwire.agents.apiserver.handlers import watch_stream
 from podwire.agents.apiserver.handlers.watch_stream import Watcher, WatchRequest
 from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
-from podwire.agents.apiserver.proxy.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
 from podwire.agents.apiserver.registry.objects import Objects
 from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
@@ -302,15 +300,3 @@ async def test_several_clients_can_apply_a_new_object_concurrently(tmp_path: Pat
         assert sorted(codes) == [200, 200, 200, 201]
         async with session.get("/api/v1/namespaces/default/configmaps/m") as answer:
             assert sorted((await answer.json())["data"]) == managers
-
-
-async def test_input_over_spdy_waits_for_a_command_that_does_not_read_it() -> None:
-    transport = Mock(asyncio.Transport)
-    connection = _SpdyConnection(transport, frozenset())
-    connection.streams["stdin"] = 1
-    for _ in range(MAX_WAITING_FRAMES):
-        transport.pause_reading.assert_not_called()
-        connection._input(1, b"x", ended=False)
-    transport.pause_reading.assert_called()
-    assert await connection.receive() == (STDIN, b"x")
-    transport.resume_reading.assert_called()

@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 
 from podwire.agents.apiserver.definitions import shapes
 from podwire.agents.apiserver.protocol.protobuf import protobuf_decoder
-from podwire.agents.apiserver.proxy.spdy import SpdyError, SpdyServer
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
 from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.apimachinery.patch import mergepatch, strategic
+from podwire.emulator.kube.streaming.spdy import SpdyError, SpdyServer
 
 names = st.sampled_from(["a", "b", "c", "d"])
 images = st.sampled_from(["x:1", "x:2", "y"])

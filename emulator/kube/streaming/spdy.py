@@ -1,4 +1,4 @@
-"""SPDY/3.1 framing, server side, as kubectl up to 1.29 uses it for exec and attach.
+"""SPDY/3.1 framing, server side, as kubectl and the API server use it for streams to pods.
 
 Protocol core: bytes in, events and bytes out.  Only what a server of remote commands needs: streams
 opened by the client, data both ways, pings.  Flow control windows are not enforced by kubectl's
@@ -19,6 +19,8 @@ VERSION: Final = 3
 # kubectl writes at most 32 KiB per frame; a header block is some hundred bytes.
 MAX_FRAME_BYTES: Final = 1024 * 1024
 MAX_HEADERS_BYTES: Final = 64 * 1024
+# Longer data is sent in several frames, whose length field has only 24 bits.
+MAX_DATA_BYTES: Final = 64 * 1024
 
 _NAMES: Final = (
     "options head post put delete trace accept accept-charset accept-encoding accept-language "
@@ -169,8 +171,14 @@ class SpdyServer:
         self._send += bytes([flags]) + len(payload).to_bytes(3, "big") + payload
 
     def send(self, stream: int, data: bytes, *, end: bool = False) -> None:
-        """Queue bytes of a stream."""
-        self._send += stream.to_bytes(4, "big") + bytes([FLAG_FIN if end else 0])
+        """Queue bytes of a stream; ``end`` closes the server's side of it."""
+        for start in range(0, len(data), MAX_DATA_BYTES):
+            self._data(stream, 0, data[start : start + MAX_DATA_BYTES])
+        if end:
+            self._data(stream, FLAG_FIN, b"")
+
+    def _data(self, stream: int, flags: int, data: bytes) -> None:
+        self._send += stream.to_bytes(4, "big") + bytes([flags])
         self._send += len(data).to_bytes(3, "big") + data
 
     def data_to_send(self) -> bytes:
