@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from podwire.agents.apiserver.proxy import httpproxy
+from podwire.agents.apiserver.proxy import httpproxy, routes
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -80,7 +80,12 @@ class WebhookCalls:
 
     async def _post_url(self, url: str, body: bytes, authorities: bytes) -> tuple[int, bytes]:
         parts = urlsplit(url)
-        if kubelet := self._nodes.near(parts.hostname or ""):
+        try:
+            node = routes.entry_node(self._nodes, parts.hostname or "")
+            kubelet = None if node is None else self._nodes.kubelet_of(node)
+        except StatusError as error:
+            raise _UnreachableError(str(error)) from None
+        if kubelet is not None:
             target = f"{kubelet}/proxy/https/{parts.hostname}/{parts.port or 443}{parts.path}"
             headers = _checks(authorities, parts.hostname or "")
             return await self._post_inside(f"{target}?{parts.query}", body, headers)
@@ -111,7 +116,7 @@ class WebhookCalls:
             raise _UnreachableError(f"unsupported service type {dig(found, 'spec', 'type')!r}")
         port = str(service.get("port") or 443)
         try:
-            address = httpproxy.service_address(self._nodes, found, "https", namespace, name, port)
+            address = httpproxy.service_address(self._nodes, found, "https", port)
         except StatusError as error:
             raise _UnreachableError(str(error)) from None
         parts = urlsplit(url)

@@ -15,6 +15,7 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
+from podwire.agents.apiserver.proxy.routes import service_endpoint
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
@@ -50,14 +51,6 @@ class Address(NamedTuple):
     prefix: str
 
 
-class Endpoint(NamedTuple):
-    """A pod of a Service: the base URL of its node's kubelet, its address and port."""
-
-    kubelet: str
-    ip: str
-    port: int
-
-
 class BrokenOffError(ConnectionResetError):
     """An answer that ended before its end, when a part of it was sent already."""
 
@@ -89,7 +82,7 @@ async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResp
         case "pods":
             address = _pod(nodes, obj, scheme, name, port)
         case _:
-            address = service_address(nodes, obj, scheme, call.namespace, name, port)
+            address = service_address(nodes, obj, scheme, port)
     # /api/v1/nodes/NAME/proxy/… or /api/v1/namespaces/NAMESPACE/pods/NAME/proxy/…
     before = 8 if call.namespace else 6
     after = "/" + "".join(request.raw_path.partition("?")[0].split("/", before)[before:])
@@ -116,35 +109,10 @@ def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Ad
     return Address(nodes.kubelet(pod, name), f"/proxy/{scheme}/{ip}/{port}")
 
 
-def service_address(
-    nodes: NodeProxy, service: Object, scheme: str, namespace: str, name: str, port: str
-) -> Address:
+def service_address(nodes: NodeProxy, service: Object, scheme: str, port: str) -> Address:
     """The way to a ready endpoint of a Service; StatusError 503 if there is none."""
-    kubelet, ip, number = service_endpoint(nodes, service, namespace, name, port)
-    return Address(kubelet, f"/proxy/{scheme}/{ip}/{number}")
-
-
-def service_endpoint(
-    nodes: NodeProxy, service: Object, namespace: str, name: str, port: str
-) -> Endpoint:
-    """A ready endpoint of a Service; StatusError 503 if there is none."""
-    ports = items(service, "spec", "ports")
-    if port:
-        ports = [each for each in ports if port in (each.get("name"), str(each.get("port")))]
-    if not ports:
-        raise unavailable(f'no service port "{port}" found for service "{name}"')
-    wanted = ports[0].get("name") or ""
-    endpoints: Any = nodes.peek("endpoints", namespace, name) or {}
-    for subset in items(endpoints, "subsets"):
-        for each in items(subset, "ports"):
-            ready = items(subset, "addresses")
-            if (each.get("name") or "") == wanted and ready:
-                # Any pod of the Service will do; its node's kubelet forwards the request.
-                chosen = next((a for a in ready if a.get("nodeName")), None)
-                if chosen is not None:
-                    kubelet = nodes.kubelet_of(chosen["nodeName"])
-                    return Endpoint(kubelet, str(chosen["ip"]), int(each["port"]))
-    raise unavailable(f'no endpoints available for service "{name}"')
+    node, ip, number = service_endpoint(nodes, service, port)
+    return Address(nodes.kubelet_of(node), f"/proxy/{scheme}/{ip}/{number}")
 
 
 async def _forward(

@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import ssl
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import aiohttp
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.protocol.streaming import stream
+from podwire.agents.apiserver.proxy.routes import kubelet_address
+from podwire.agents.apiserver.proxy.tunnel import kubelet_tls
 from podwire.emulator.base.tls.support import SCHEME
-from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
+from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
-from podwire.emulator.net.addr import address_or_none, format_ip, join_host_port
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector
 
 if TYPE_CHECKING:
     import logging
+    import ssl
+    from collections.abc import Iterable
 
     from aiohttp import web
 
@@ -29,16 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry
 
-UNDERLAY: Final = "podwire.dev/underlay"
-KUBELET_PORT: Final = 10250
 CONNECT_TIMEOUT_S: Final = 5.0
-# Where objects have addresses of the emulated network.
-_ADDRESSES: Final = (
-    ("nodes", ("status", "addresses")),
-    ("services", ("spec", "clusterIPs")),
-    ("pods", ("status", "podIP")),
-    ("pods", ("status", "podIPs")),
-)
 _LOG_PARAMETERS: Final = (
     "follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes",
     "stream",
@@ -79,10 +73,7 @@ class NodeProxy:
     @functools.cached_property
     def tls(self) -> ssl.SSLContext:
         """The context for connections to kubelets."""
-        context = ssl.create_default_context(cafile=self._ca)
-        # A kubelet's certificate names its node, and it is reached at an underlay address.
-        context.check_hostname = False
-        return context
+        return kubelet_tls(self._ca)
 
     @property
     def authorization(self) -> str:
@@ -137,34 +128,13 @@ class NodeProxy:
         """The cached object, None if there is none."""
         return self._lister.peek(self._registry.get("", "v1", plural), namespace, name)
 
+    def all(self, plural: str) -> Iterable[Object]:
+        """The cached objects of the core group, in all namespaces."""
+        return self._lister.all(self._registry.get("", "v1", plural))
+
     def kubelet_of(self, node_name: str) -> str:
         """The base URL of a node's kubelet; StatusError 404 or 500."""
-        node = self.peek("nodes", "", node_name)
-        if node is None:
-            raise StatusError(404, "NotFound", f'nodes "{node_name}" not found')
-        host = dig(node, "metadata", "annotations", UNDERLAY)
-        if not host:
-            listed = reversed(items(node, "status", "addresses"))
-            addresses = {each.get("type"): each.get("address") for each in listed}
-            host = addresses.get("InternalIP") or addresses.get("Hostname")
-        if not host:
-            raise internal(f"no preferred addresses found; known addresses: {node_name}")
-        port = dig(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port") or KUBELET_PORT
-        return f"{SCHEME}://{join_host_port(host, port)}"
-
-    def near(self, address: str) -> str:
-        """The base URL of a kubelet, if the address belongs to the emulated network; else ""."""
-        if (ip := address_or_none(address)) is not None:
-            address = format_ip(ip)
-        for plural, path in _ADDRESSES:
-            bucket = self._lister.bucket(self._registry.get("", "v1", plural))
-            if any(address in _texts(dig(each.obj, *path)) for each in bucket.entries.values()):
-                break
-        else:
-            return ""
-        nodes = self._lister.bucket(self._registry.get("", "v1", "nodes")).entries.values()
-        ready = [str(each.obj["metadata"]["name"]) for each in nodes if is_true(each.obj, "Ready")]
-        return self.kubelet_of(ready[0]) if ready else ""
+        return f"{SCHEME}://{join_host_port(*kubelet_address(self, node_name))}"
 
     async def logs(self, call: Call, target: Target) -> web.StreamResponse:
         """Stream a container's log from its kubelet."""
@@ -194,15 +164,6 @@ class NodeProxy:
             return await stream(connection, "text/plain", produce)
         finally:
             upstream.close()
-
-
-def _texts(value: Any) -> list[str]:
-    """Return the addresses in a field: one, a list of them, or a list of objects with one each."""
-    if isinstance(value, list):
-        return [text for each in value for text in _texts(each)]
-    if isinstance(value, dict):
-        value = value.get("address") or value.get("ip")
-    return [str(value)] if value else []
 
 
 async def next_chunk(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:

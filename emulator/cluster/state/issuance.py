@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.cluster.spec.plan import kubelet_hosts
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
-from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
+from podwire.emulator.cluster.state.credentials import ADMIN, NODE, Credentials, api_server_names
 from podwire.emulator.cluster.state.directory import report_unwritable
 from podwire.emulator.net.addr import format_ip
 
@@ -60,7 +60,7 @@ def write_credentials(
                 api_names=api_server_names(
                     addresses=(plan.api_host, *emulated, *sorted(published))
                 ),
-                kubelet_hosts=kubelet_hosts(plan),
+                kubelet_hosts=_kubelet_names(plan),
                 now=now or datetime.datetime.now(datetime.UTC),
                 basis=_basis_for(plan),
                 rng=rng,
@@ -70,3 +70,26 @@ def write_credentials(
             credentials.write_kubeconfigs(spec.name, plan.server)
         update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
     return credentials
+
+
+def certify_added_nodes(plan: ClusterPlan) -> None:
+    """Reissue the kubelets' certificate if it lacks a node's name; raises UsageError.
+
+    Only the real API server needs that.  Running kubelets keep the certificate that they loaded.
+    """
+    if not plan.spec.kubernetes:
+        return
+    from podwire.emulator.cluster.state.authority import Authority
+
+    with report_unwritable(plan.directory):
+        authority = Authority(plan.pki, datetime.datetime.now(datetime.UTC))
+        authority.issue("kubelet", NODE, names=_kubelet_names(plan))
+
+
+def _kubelet_names(plan: ClusterPlan) -> list[str]:
+    """Return the kubelets' real addresses and, for the real API server, their emulated ones."""
+    names = kubelet_hosts(plan)
+    if plan.spec.kubernetes:
+        for node in plan.nodes:
+            names += map(format_ip, node.spec.addresses)
+    return names

@@ -13,6 +13,7 @@ from podwire.emulator.cluster.spec.machines import with_node
 from podwire.emulator.cluster.spec.node_spec import node_entry
 from podwire.emulator.cluster.spec.plan import plan_added_node
 from podwire.emulator.cluster.state.contents import reject_mounts
+from podwire.emulator.cluster.state.issuance import certify_added_nodes
 from podwire.emulator.cluster.state.stored import PROVISIONED_VOLUMES, read_record, write_record
 from podwire.emulator.host.linux.user_namespace import remove_all
 from podwire.emulator.net.addr import format_ip
@@ -38,9 +39,10 @@ def plan_with_node(plan: ClusterPlan, name: str, ip: str, rack: str = "") -> Clu
 
 
 def add_node(plan: ClusterPlan, name: str, ip: str, rack: str = "") -> ClusterPlan:
-    """Like ``plan_with_node``, but create the node's directory and store the plan."""
+    """Like ``plan_with_node``, but create the node's directory and certificate; store the plan."""
     changed = plan_with_node(plan, name, ip, rack)
     (plan.directory / "nodes" / changed.nodes[-1].spec.name).mkdir(parents=True, exist_ok=True)
+    certify_added_nodes(changed)
     _store(changed)
     return changed
 

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 KEEPALIVE: Final = (10.0, 10.0, 5)
 # One read of a fast peer: as much as a super-segment of the emulated TCP carries.
 CHUNK_BYTES: Final = 64 * 1024
+# How long ``join`` waits for the second end of file after the first: Linux's tcp_fin_timeout.
+HALF_CLOSED_S: Final = 60.0
 
 
 class Relays:
@@ -225,9 +227,10 @@ Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def join(one: Stream, other: Stream) -> None:
-    """Carry bytes between two connections until one of them closes, then close both.
+    """Carry bytes between two connections until they end, then close both.
 
-    For connections with TLS, which cannot end in one direction only.
+    An end of file is passed on as one (half-close).  With TLS, which cannot end in one direction
+    only, it closes both connections.
     """
     (reader, writer), (far_reader, far_writer) = one, other
     copies = [
@@ -235,7 +238,10 @@ async def join(one: Stream, other: Stream) -> None:
         asyncio.create_task(_copy(far_reader, writer), name="join.back"),
     ]
     try:
-        await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+        done, pending = await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+        has_failed = any(copy.exception() for copy in done)
+        if pending and not has_failed and writer.can_write_eof() and far_writer.can_write_eof():
+            await asyncio.wait(pending, timeout=HALF_CLOSED_S)
     finally:
         for copy in copies:
             copy.cancel()

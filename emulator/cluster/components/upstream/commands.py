@@ -55,6 +55,7 @@ def apiserver_flags(plan: ClusterPlan, files: Files) -> Flags:
         **_authentication_flags(plan, files),
         **_authorization_flags(plan),
         **_aggregation_flags(files),
+        **_egress_flags(files),
     }
 
 
@@ -102,6 +103,18 @@ def _aggregation_flags(files: Files) -> Flags:
         "requestheader-username-headers": "X-Remote-User",
         "requestheader-group-headers": "X-Remote-Group",
         "requestheader-extra-headers-prefix": "X-Remote-Extra-",
+    }
+
+
+def _egress_flags(files: Files) -> Flags:
+    return {
+        # The addresses of nodes, pods and Services exist only in the emulated network.
+        "egress-selector-config-file": files.egress_selector,
+        "kubelet-client-certificate": files.kubelet_client.cert,
+        "kubelet-client-key": files.kubelet_client.key,
+        # kubeadm does not verify kubelets, because their certificates are self-signed there.
+        "kubelet-certificate-authority": files.credentials.ca,
+        "kubelet-preferred-address-types": "InternalIP,ExternalIP,Hostname",
     }
 
 

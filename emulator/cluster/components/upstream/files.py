@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import datetime
+import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from podwire.agents.apiserver.upstream.egress import EgressSockets
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.state.credentials import CONTROLLERS, SCHEDULER
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.cluster.state.credentials import (
+    CONTROLLERS,
+    KUBELET_CLIENT,
+    MASTERS,
+    SCHEDULER,
+)
 from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
+from podwire.emulator.cluster.state.pki import CertificateFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,6 +49,17 @@ class Files:
         return self.credentials.directory / "token-webhook.kubeconfig"
 
     @property
+    def kubelet_client(self) -> CertificateFiles:
+        """The certificate that the API server presents to kubelets."""
+        stem = self.credentials.directory / KUBELET_CLIENT
+        return CertificateFiles(stem.with_suffix(".crt"), stem.with_suffix(".key"))
+
+    @property
+    def egress_selector(self) -> Path:
+        """The configuration that sends the API server's connections to ``egress.py``."""
+        return self.credentials.directory / "egress-selector.json"
+
+    @property
     def volume_plugins(self) -> Path:
         """An empty directory; by default, the controller manager would create one in /usr."""
         return self.credentials.directory / "volume-plugins"
@@ -59,7 +80,16 @@ def write_files(plan: ClusterPlan, credentials: Credentials, token_webhook_url: 
         replace_file(credentials.kubeconfig(user), text.encode())
     text = render_kubeconfig(cluster=plan.spec.name, server=token_webhook_url, ca=credentials.ca)
     replace_file(files.token_webhook, text.encode())
+    authority = Authority(credentials.directory, datetime.datetime.now(datetime.UTC))
+    authority.issue(KUBELET_CLIENT, KUBELET_CLIENT, groups=[MASTERS])
+    selector = egress_sockets(plan).selector_configuration()
+    replace_file(files.egress_selector, json.dumps(selector, ensure_ascii=False).encode())
     return files
+
+
+def egress_sockets(plan: ClusterPlan) -> EgressSockets:
+    """Return the sockets of the API server's egress proxy."""
+    return EgressSockets.in_directory(plan.api_socket.parent)
 
 
 def _new_account_key() -> bytes:

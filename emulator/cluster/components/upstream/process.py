@@ -8,7 +8,9 @@ import functools
 import os
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.upstream.egress import EgressProxy
 from podwire.agents.apiserver.upstream.token_webhook import run_token_webhook
+from podwire.agents.apiserver.upstream.watched_objects import WatchedObjects
 from podwire.agents.controllers import run_controllers
 from podwire.agents.pod_network import ControlPlane
 from podwire.emulator.base.errors import UsageError
@@ -20,7 +22,7 @@ from podwire.emulator.cluster.components.controlplane import (
 )
 from podwire.emulator.cluster.components.system_pods import install
 from podwire.emulator.cluster.components.upstream import bootstrap, commands
-from podwire.emulator.cluster.components.upstream.files import write_files
+from podwire.emulator.cluster.components.upstream.files import egress_sockets, write_files
 from podwire.emulator.cluster.components.upstream.programs import Program
 from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.server_programs import find_server_programs
@@ -92,9 +94,11 @@ class _ControlPlane:
         plan, config, env = self._plan, self._config, self._env
         programs = find_server_programs(plan.spec.kubernetes)
         files = write_files(plan, self._credentials, self._start_token_webhook())
+        routed_objects = self._start_egress()
 
         self._start_program(programs.apiserver, commands.apiserver_flags(plan, files))
         await bootstrap.until_serving(self._client)
+        self._group.create_task(routed_objects.run(), name="upstream.routes")
         await self._write_first_objects()
         self._start_program(
             programs.controller_manager, commands.controller_manager_flags(plan, files)
@@ -122,6 +126,14 @@ class _ControlPlane:
         serving = run_token_webhook(self._config.apiserver, listener)
         self._group.create_task(serving, name="upstream.tokens")
         return f"https://{host}:{listener.getsockname()[1]}"
+
+    def _start_egress(self) -> WatchedObjects:
+        """Return the objects by which the proxy routes; watch them once the API server is up."""
+        api, log = self._config.apiserver, self._env.log
+        objects = WatchedObjects(self._client, log)
+        proxy = EgressProxy(objects, api.kubelet_token, api.kubelet_ca, log)
+        self._group.create_task(proxy.run(egress_sockets(self._plan)), name="upstream.egress")
+        return objects
 
     def _start_program(self, path: Path, flags: Mapping[str, object]) -> None:
         program = Program(commands.command_line(path, flags), self._plan.log(path.name), self._env)
