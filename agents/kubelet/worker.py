@@ -160,9 +160,10 @@ class PodWorker:
         self._resync()
 
     def _follow_images(self, before: PodSpec) -> None:
-        """Replace the containers whose image was changed."""
-        images = {each.name: each.image for each in before.containers}
-        for spec in self.pod.containers:
+        """Replace the containers and sidecars whose image was changed."""
+        images = {each.name: each.image for each in before.all_containers}
+        sidecars = [each for each in self.pod.init_containers if each.always_restarted]
+        for spec in (*sidecars, *self.pod.containers):
             if images.get(spec.name, spec.image) == spec.image:
                 continue
             self.record.container(spec.name).change()

@@ -143,6 +143,14 @@ async def check_sidecar_ports(cluster: podwire.Cluster) -> None:
         assert await is_reachable(status["podIP"]) is expected
 
 
+async def check_new_image_of_sidecar(cluster: podwire.Cluster) -> None:
+    patch = {"spec": {"initContainers": [{"name": "proxy", "image": "nginx:1.27"}]}}
+    await cluster._api.client.patch(PODS, "default", "web", patch, "strategic")
+    await asyncio.sleep(5)
+    (sidecar,) = (await status_of(cluster, "web"))["initContainerStatuses"]
+    assert (sidecar["restartCount"], sidecar["ready"]) == (1, True)
+
+
 @pytest.mark.slow
 def test_the_fields_have_their_effects() -> None:
     async def scenario() -> None:
@@ -151,6 +159,7 @@ def test_the_fields_have_their_effects() -> None:
             await check_admission(cluster)
             await check_warnings(cluster)
             await check_sidecar_ports(cluster)
+            await check_new_image_of_sidecar(cluster)
             await check_volumes(cluster)
 
     podwire.run(scenario, time="virtual")
