@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     # The ``spec`` of a Pod.
     Spec = Mapping[str, Any]
 
+# That of the PriorityClass system-cluster-critical.
+CRITICAL_PRIORITY: Final = 2_000_000_000
+
 
 class Rejection(NamedTuple):
     """The reason and the message of a rejected pod's Event."""
@@ -49,7 +52,8 @@ def rejection(spec: Spec, node: Mapping[str, Any], others: Iterable[Spec]) -> Re
 def _shortage(spec: Spec, node: Mapping[str, Any], others: Iterable[Spec]) -> Rejection | None:
     """Return the rejection for the first resource of which too little is left."""
     requests = _requests(spec)
-    if not any(requests.values()):
+    # The real kubelet evicts other pods for a critical one; here it just runs beside them.
+    if not any(requests.values()) or (spec.get("priority") or 0) >= CRITICAL_PRIORITY:
         return None
     taken = [_requests(each) for each in others]
     # A resource that the node does not list may belong to the whole cluster, and is not checked.

@@ -72,8 +72,8 @@ RESOURCES: Final = {
     **used_by("agents.scheduler.core", "requests"),
     "limits": Implemented(
         _PRIVILEGES,
-        limit="Limits of CPU and memory are enforced only for each real container, and those of "
-        "ephemeral storage are not enforced.",
+        limit="Limits of CPU and memory are enforced only for each real container, as they were at "
+        "its start. Limits of ephemeral storage are not enforced.",
     ),
     "claims": NO_DEVICES,
 }

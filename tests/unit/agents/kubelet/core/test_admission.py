@@ -38,8 +38,16 @@ def test_a_pod_must_fit_beside_the_others() -> None:
 
 def test_only_what_the_pod_requests_and_the_node_lists_is_checked() -> None:
     assert reason(requesting(memory="1Mi", cpu="0"), requesting(cpu="9")) is None
+    assert reason(requesting(memory="1Mi"), requesting(cpu="9")) is None
+    assert rejection(requesting(cpu="9"), {"metadata": NODE["metadata"]}, ()) is None
     assert reason(requesting(**{"example.com/license": "3"})) is None
     assert reason(requesting(**{"example.com/gpu": "2"})) == "OutOfexample.com/gpu"
+
+
+def test_a_critical_pod_runs_on_a_full_node() -> None:
+    full = requesting(cpu="4")
+    assert reason(requesting(cpu="1") | {"priority": 2_000_000_000}, full) is None
+    assert reason(requesting(cpu="1") | {"priority": 1_999_999_999}, full) == "OutOfcpu"
 
 
 def test_sidecars_count() -> None:
