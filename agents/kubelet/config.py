@@ -85,6 +85,9 @@ class KubeletConfig:
     before_containers: Callable[[], Awaitable[None]] | None = None
     # The API server authorizes pods' requests by their service accounts.
     has_rbac: bool = False
+    # Who registers the Node if the kubelet may not: the real API server's NodeRestriction rejects
+    # labels such as node-role.kubernetes.io/worker from a kubelet, so kubeadm sets them.
+    registrar: KubeConfig | None = None
     # The store of real images, None if pods may not run them, and the node's real networks.
     image_store: Path | None = None
     host_namespaces: Callable[[], HostNamespaces] | None = None

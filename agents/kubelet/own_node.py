@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import uuid
 from typing import TYPE_CHECKING, Any
 
@@ -120,18 +121,24 @@ class OwnNode:
         """Create the Node, or update the labels and status of an existing one."""
         while True:
             try:
-                self._node = await self._create_or_update_node()
+                async with self._registering_client() as client:
+                    self._node = await self._create_or_update_node(client)
                 break
             except (ApiError, ApiUnreachableError) as error:
                 self._role.log.log(level_of(error), "cannot register node, retrying: %s", error)
             await asyncio.sleep(API_RETRY_S)
         self._node_event("Normal", "Starting", STARTING)
 
-    async def _create_or_update_node(self) -> Object:
+    def _registering_client(self) -> contextlib.AbstractAsyncContextManager[RestClient]:
+        if self._config.registrar is None:
+            return contextlib.nullcontext(self._client)
+        return self._client.acting_as(self._config.registrar)
+
+    async def _create_or_update_node(self, client: RestClient) -> Object:
         status = self._status()
         wanted = new_node(self._config, status)
         try:
-            return await self._client.create(NODES, wanted)
+            return await client.create(NODES, wanted)
         except ApiError as error:
             if not error.is_already_exists:
                 raise
@@ -144,7 +151,7 @@ class OwnNode:
             ),
             "annotations": {UNDERLAY_ANNOTATION: self._config.underlay_host},
         }
-        self._node = await self._client.patch(NODES, "", name, {"metadata": metadata}, "merge")
+        self._node = await client.patch(NODES, "", name, {"metadata": metadata}, "merge")
         return await self._client.patch(
             NODES, "", name, {"status": self._status()}, "merge", subresource="status"
         )

@@ -134,6 +134,10 @@ class RestClient:
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
 
+    def acting_as(self, config: KubeConfig) -> RestClient:
+        """Return a new client that takes the same network, with other credentials."""
+        return RestClient(config, rng=self.rng, user_agent=self._user_agent, network=self._network)
+
     async def close(self) -> None:
         """Close every connection; the client may be used again."""
         if self._session is not None:
