@@ -40,8 +40,9 @@ if TYPE_CHECKING:
 
 IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
+BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
 BOUND_MARKS: Final = {
-    "pv.kubernetes.io/bind-completed": "yes",
+    BIND_COMPLETED: "yes",
     "pv.kubernetes.io/bound-by-controller": "yes",
 }
 LOCAL_PATH: Final = "rancher.io/local-path"
@@ -197,6 +198,9 @@ def _bound(claim: Object, volume: Object) -> Plan:
     if claim["spec"].get("volumeName") != name_of(volume):
         spec = {"volumeName": name_of(volume)}
         actions.append(_patch(claim, {"metadata": {"annotations": BOUND_MARKS}, "spec": spec}))
+    elif BIND_COMPLETED not in annotations_of(claim):
+        # The user has named the volume.  Without this, the real scheduler sees an unbound claim.
+        actions.append(_patch(claim, {"metadata": {"annotations": {BIND_COMPLETED: "yes"}}}))
     status = {
         "phase": "Bound",
         "accessModes": list(volume["spec"].get("accessModes") or ()),

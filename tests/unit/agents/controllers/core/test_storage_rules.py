@@ -42,6 +42,18 @@ def patches(plan: Plan) -> list[tuple[str, Object]]:
     return [(action.name, action.body) for action in writes(plan)]
 
 
+def marked(subject: Object) -> Object:
+    subject["metadata"]["annotations"] = dict(BOUND_MARKS)
+    return subject
+
+
+def test_a_claim_that_names_its_volume_is_marked_as_bound_but_not_by_the_controller() -> None:
+    bound_volume = volume(claimRef=REFERENCE, phase="Bound")
+    plan = plan_claim(claim(volumeName="pv", status=BOUND), [bound_volume], [], None)
+    marks = {"pv.kubernetes.io/bind-completed": "yes"}
+    assert patches(plan) == [("data", {"metadata": {"annotations": marks}})]
+
+
 def test_binding_writes_the_volume_first_and_only_what_is_missing() -> None:
     steps = [
         ("pv", {"metadata": {"resourceVersion": "7"}, "spec": {"claimRef": REFERENCE}}),
@@ -54,8 +66,8 @@ def test_binding_writes_the_volume_first_and_only_what_is_missing() -> None:
         (claim(), volume()),
         (claim(), volume(claimRef=REFERENCE)),
         (claim(), bound_volume),
-        (claim(volumeName="pv"), bound_volume),
-        (claim(volumeName="pv", status=BOUND), bound_volume),
+        (marked(claim(volumeName="pv")), bound_volume),
+        (marked(claim(volumeName="pv", status=BOUND)), bound_volume),
     ]
     for done, (subject, stored) in enumerate(states):
         assert (
