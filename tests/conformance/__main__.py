@@ -71,6 +71,7 @@ def main() -> int:
         default="ipv4",
         help="of the clusters; the suite dualstack always uses dual",
     )
+    parser.add_argument("--kubernetes", metavar="DIR", help="use this real control plane")
     parser.add_argument("--cluster", metavar="KUBECONFIG", help="judge this cluster, start none")
     parser.add_argument("--cache", type=Path, default=_cache(), help="where the tests are built")
     args = parser.parse_args()
@@ -94,6 +95,8 @@ def main() -> int:
         cluster = f"conformance-{name}"
         up = [*PODWIRE, "up", "--name", cluster, f"--nodes={NODES}", "--fresh", "-d"]
         up += [*suite.options, f"--ip-family={suite.ip_family or args.ip_family}"]
+        if args.kubernetes:
+            up += ["--kubernetes", args.kubernetes]
         if subprocess.run(up, stdout=subprocess.DEVNULL).returncode:
             return 2  # it has printed the reason
         try:
