@@ -82,6 +82,17 @@ CONTROLLERS: Final = (
     "namespace",
     "garbagecollector",
 )
+# Those that run beside the real controller manager, in place of add-ons and a cloud provider.
+ADD_ON_CONTROLLERS: Final = (
+    "clusterdns",
+    "loadbalancer",
+    "announcer",
+    "ingress",
+    "gateway",
+    "persistentvolume",
+    "podcidr",
+    "notemulated",
+)
 
 
 def load(name: str) -> ControllerRecord:

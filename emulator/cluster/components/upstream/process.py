@@ -6,12 +6,13 @@ import asyncio
 import dataclasses
 import functools
 import os
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.upstream.egress import EgressProxy
 from podwire.agents.apiserver.upstream.token_webhook import run_token_webhook
 from podwire.agents.apiserver.upstream.watched_objects import WatchedObjects
 from podwire.agents.controllers import run_controllers
+from podwire.agents.controllers.table import ADD_ON_CONTROLLERS
 from podwire.agents.pod_network import ControlPlane
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.control_plane_process import controlplane_config
@@ -37,18 +38,6 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
-
-# Podwire's controllers that stand for add-ons and cloud providers; upstream has all the others.
-ADD_ON_CONTROLLERS: Final = (
-    "clusterdns",
-    "loadbalancer",
-    "announcer",
-    "ingress",
-    "gateway",
-    "persistentvolume",
-    "podcidr",
-    "notemulated",
-)
 
 
 async def run(plan: ClusterPlan, env: RoleEnv) -> None:
