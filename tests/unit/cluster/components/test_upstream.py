@@ -1,0 +1,92 @@
+"""The flags, log lines and token reviews of the real control plane."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
+from podwire.agents.apiserver.upstream.token_webhook import review
+from podwire.emulator.cluster.components.upstream import commands
+from podwire.emulator.cluster.components.upstream.files import Files
+from podwire.emulator.cluster.components.upstream.programs import parse_line
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.state.credentials import Credentials
+from podwire.etcd.core.access import EtcdAccess
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+DIRECTORY = Path("/cluster")
+FILES = Files(Credentials(DIRECTORY / "pki", {}))
+
+
+def plan_of(text: str) -> ClusterPlan:
+    return make_plan(load_spec(text), DIRECTORY, 40)
+
+
+def test_the_cluster_files_settings_become_flags() -> None:
+    plan = plan_of(
+        "{serviceCIDR: 10.96.0.0/16, nodePortRange: 31000-31100, rbac: true, "
+        "timings: {notReadyAfter: 4s, evictAfter: 7s}}"
+    )
+    server = commands.apiserver_flags(plan, FILES)
+    assert server["service-cluster-ip-range"] == "10.96.0.0/16"
+    assert server["service-node-port-range"] == "31000-31100"
+    assert server["default-not-ready-toleration-seconds"] == 7
+    assert server["default-unreachable-toleration-seconds"] == 7
+    assert server["enable-admission-plugins"] == "NodeRestriction"
+    manager = commands.controller_manager_flags(plan, FILES)
+    assert manager["node-monitor-grace-period"] == "4.000s"
+    assert manager["node-monitor-period"] == "0.400s"
+
+
+def test_by_default_nodes_are_checked_at_upstreams_period_and_share_one_user() -> None:
+    plan = plan_of("{nodes: 1}")
+    assert commands.controller_manager_flags(plan, FILES)["node-monitor-period"] == "5.000s"
+    assert "enable-admission-plugins" not in commands.apiserver_flags(plan, FILES)
+
+
+def test_only_the_api_server_listens_and_only_in_the_clusters_range() -> None:
+    plan = plan_of("{nodes: 1}")
+    assert commands.apiserver_flags(plan, FILES)["bind-address"] == "127.40.0.101"
+    assert commands.controller_manager_flags(plan, FILES)["secure-port"] == 0
+    assert commands.scheduler_flags(FILES)["secure-port"] == 0
+
+
+def test_the_files_of_an_external_etcd_are_passed_on() -> None:
+    plan = plan_of("{nodes: 1}")
+    assert not {"etcd-cafile", "etcd-certfile"} & {*commands.apiserver_flags(plan, FILES)}
+    access = EtcdAccess(cacert="/ca", cert="/cert", key="/key")
+    flags = commands.apiserver_flags(
+        replace(plan, spec=replace(plan.spec, etcd_access=access)), FILES
+    )
+    files = [flags[f"etcd-{name}file"] for name in ("ca", "cert", "key")]
+    assert files == ["/ca", "/cert", "/key"]
+
+
+@pytest.mark.parametrize(
+    ("line", "level", "text"),
+    [
+        ("I1230 14:34:12.092001    4711 a.go:5] Serving", logging.INFO, "a.go:5] Serving"),
+        ("W0102 03:04:05.000001 1234567 b.go:6] 100% full", logging.WARNING, "b.go:6] 100% full"),
+        ("Error: unknown flag: --x", logging.ERROR, "Error: unknown flag: --x"),
+    ],
+)
+def test_a_log_line_keeps_its_level_and_source(line: str, level: int, text: str) -> None:
+    assert parse_line(line) == (level, text)
+
+
+def test_only_a_token_with_the_clusters_signature_names_a_user() -> None:
+    def status(token: object) -> object:
+        return review({"spec": {"token": token}}, ComponentTokens("key", None))["status"]
+
+    user = {"username": "system:node:a", "groups": ["system:nodes"]}
+    assert status(component_token("key", "system:node:a")) == {"authenticated": True, "user": user}
+    for token in (component_token("other", "system:node:a"), "a.b.c", "\ud800", "", None, 7):
+        assert status(token) == {"authenticated": False}

@@ -1,0 +1,227 @@
+"""Podwire's networks, add-ons and faults under the real control plane; each starts a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire import Cluster
+from podwire.emulator.host.linux import freezer
+from podwire.emulator.host.watched_process import has_ended
+from tests.support.etcd.real_etcd import RealEtcd
+from tests.support.harness import Podwire, wait_for
+from tests.support.upstream import server_directory
+from tests.upstream.scene import SHOP, new_namespace, open_shop, until_delivered
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+
+PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"network": "flannel", "rbac": True},
+        {"network": "gossip", "rbac": True},
+        {"network": "weave", "rbac": True},
+        {"network": "calico", "ip_family": "dual"},
+        {"network": "flannel", "ip_family": "ipv6"},
+        {"network": "calico", "system_pods": True, "rbac": True},
+    ],
+    ids=lambda settings: "-".join(map(str, settings.values())),
+)
+async def test_an_application_is_served_and_a_cut_is_found(settings: dict[str, Any]) -> None:
+    async with Cluster(nodes=2, kubernetes=server_directory(), **settings) as cluster:
+        namespace = await new_namespace(cluster, "shop")
+        await open_shop(cluster, namespace)
+        for target in ("http://web", "ingress/web", "httproute/web"):
+            await until_delivered(cluster, target, namespace)
+        assert await cluster.diagnose() == []
+        service = await cluster.get("service/web", namespace=namespace)
+        async with cluster.cut("node-0", "node-1"):
+            target = service["spec"]["clusterIP"]
+            target = f"[{target}]:80" if ":" in target else f"{target}:80"
+            assert not (await cluster.trace("client", target, namespace=namespace)).delivered
+            assert await cluster.diagnose()
+
+
+async def test_the_pods_of_a_dead_node_are_replaced_within_the_clusters_timings() -> None:
+    timings = {"notReadyAfter": "4s", "evictAfter": "1s"}
+    async with Cluster(nodes=2, timings=timings, kubernetes=server_directory()) as cluster:
+        await cluster.apply(
+            "{apiVersion: v1, kind: Pod, metadata: {name: web}, "
+            "spec: {nodeName: node-1, containers: [{name: web, image: nginx}]}}"
+        )
+        await cluster.wait("pod/web")
+        async with cluster.crash("node-1"):
+            # With upstream's timings, this would take six minutes.
+            await cluster.wait("pod/web", "jsonpath={.metadata.deletionGracePeriodSeconds}=30")
+        await cluster.wait("pod/web", "delete")
+
+
+@pytest.fixture
+def podwire() -> Iterator[Podwire]:
+    home = Path(tempfile.mkdtemp(prefix="pw-"))
+    made = Podwire(home, f"up{os.getpid()}")
+    made.dns = True
+    yield made
+    made.podwire("down", check=False)
+    shutil.rmtree(home, ignore_errors=True)
+
+
+def start(podwire: Podwire, *options: str) -> None:
+    directory = str(server_directory())
+    podwire.podwire("up", "--detach", "--with-parent", "--kubernetes", directory, *options)
+    podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+
+
+def programs_of(podwire: Podwire) -> dict[str, int]:
+    """The process IDs of the control plane's programs, by name."""
+    pid = podwire.status()["controlplane"]["pid"]
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return {Path(f"/proc/{child}/exe").resolve().name: int(child) for child in children}
+
+
+def run_web(podwire: Podwire, name: str) -> None:
+    podwire.kubectl("create", "deployment", name, "--image=nginx")
+    podwire.kubectl("rollout", "status", f"deployment/{name}", "--timeout=60s")
+
+
+def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire: Podwire) -> None:
+    start(podwire, "--nodes", "2")
+    podwire.kubectl("apply", "-f", "-", stdin=SHOP)
+    podwire.kubectl("rollout", "status", "statefulset/web", "--timeout=60s")
+    podwire.kubectl("exec", "web-0", "--", "sh", "-c", "echo kept > /data/note")
+    token = podwire.kubectl("create", "token", "default").out.strip()
+    can_list = ("auth", "can-i", "list", "secrets", "--as", "system:serviceaccount:default:default")
+    assert podwire.kubectl(*can_list).out == "yes\n"
+    programs = programs_of(podwire)
+    assert sorted(programs) == sorted(PROGRAMS)
+
+    podwire.podwire("stop")
+    assert all(map(has_ended, programs.values()))
+    podwire.podwire("start")
+    run_web(podwire, "after")
+    reading = ("exec", "web-0", "--", "cat", "/data/note")
+    wait_for("the file", lambda: podwire.kubectl(*reading, check=False).out == "kept\n")
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview"}
+    manifest = str({**review, "spec": {"token": token}})
+    reviewed = podwire.kubectl(
+        "create", "-f", "-", "-o", "jsonpath={.status.authenticated}", stdin=manifest
+    )
+    assert reviewed.out == "true"
+
+    podwire.podwire("stop")
+    start(podwire, "--nodes", "2", "--rbac")
+    assert podwire.kubectl(*can_list, check=False).out == "no\n"
+    run_web(podwire, "restricted")
+
+
+def test_faults_reach_all_programs_and_none_outlives_the_supervisor(podwire: Podwire) -> None:
+    start(podwire, "--nodes", "1")
+    for fault in ("hang", "poweroff", "crash"):
+        programs = programs_of(podwire).values()
+        podwire.podwire(fault, "controlplane")
+        wait_for(fault, lambda programs=programs: all(map(freezer.is_stopped, programs)))
+        assert podwire.kubectl("get", "nodes", "--request-timeout=1s", check=False).code == 1
+        podwire.podwire("heal")
+        run_web(podwire, f"after-{fault}")
+
+    podwire.podwire("crash", "etcd")
+    podwire.podwire("heal")
+    wait_for("etcd", lambda: not podwire.kubectl("get", "nodes", check=False).code)
+    run_web(podwire, "after-etcd")
+
+    before = programs_of(podwire)
+    os.kill(before["kube-scheduler"], signal.SIGKILL)
+    run_web(podwire, "after-scheduler")
+    after = programs_of(podwire)
+    assert [name for name in PROGRAMS if after[name] != before[name]] == ["kube-scheduler"]
+    assert "kube-scheduler exited" in podwire.podwire("logs", "controlplane").out
+
+    podwire.podwire("hang", "controlplane")
+    os.kill(podwire.status()["supervisor"]["pid"], signal.SIGKILL)
+    wait_for("no program is left", lambda: all(map(has_ended, after.values())))
+
+
+def test_nodes_join_and_leave_with_labels_that_a_kubelet_may_not_set(
+    podwire: Podwire, tmp_path: Path
+) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "apiVersion: podwire.dev/v1alpha1\nkind: Cluster\nrbac: true\n"
+        "nodes: [{name: first, labels: {node-role.kubernetes.io/worker: 'yes'}}]\n"
+    )
+    start(podwire, str(file))
+    first = wait_for("a subnet", lambda: podwire.get("node", "first")["spec"].get("podCIDR"))
+    assert podwire.get("node", "first")["metadata"]["labels"]["node-role.kubernetes.io/worker"]
+    podwire.podwire("nodes", "add", "second")
+    second = wait_for("a subnet", lambda: podwire.get("node", "second")["spec"].get("podCIDR"))
+    assert first != second
+    run_web(podwire, "web")
+    podwire.podwire("nodes", "remove", "first")
+    podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
+    assert [node["metadata"]["name"] for node in podwire.get("nodes")["items"]] == ["second"]
+
+
+def test_an_external_etcd_has_the_objects(podwire: Podwire, tmp_path: Path) -> None:
+    etcd = RealEtcd(os.environ["PODWIRE_TEST_ETCD"], tmp_path)
+    etcd.start()
+    try:
+        start(podwire, "--nodes", "1", "--etcd-endpoints", etcd.endpoint)
+        run_web(podwire, "web")
+        listing = ["etcdctl", "--endpoints", etcd.endpoint, "get", "--prefix", "--keys-only"]
+        assert "/default/web" in podwire.run([*listing, "/registry/deployments"]).out
+        podwire.podwire("down")
+    finally:
+        etcd.kill()
+
+
+async def test_a_released_host_path_volume_leaves_the_hosts_directory_alone() -> None:
+    # Upstream's binder deletes such a path only below /tmp.
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        async with Cluster(nodes=1, kubernetes=server_directory()) as cluster:
+            await cluster.apply(_STATIC_VOLUME.replace("PATH", directory))
+            await cluster.wait("pod/reader")
+            await cluster.delete("pod/reader")
+            await cluster.delete("pvc/mine")
+            await cluster.wait("pv/mine", "delete")
+        assert await asyncio.to_thread(os.path.isdir, directory)
+
+
+_STATIC_VOLUME = """\
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: mine}
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Mi}
+  hostPath: {path: PATH, type: DirectoryOrCreate}
+  persistentVolumeReclaimPolicy: Delete
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: mine}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: 1Mi}}
+  storageClassName: ""
+  volumeName: mine
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: reader}
+spec:
+  containers: [{name: web, image: nginx, volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: mine}}]
+"""
