@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
-  conformance clients \
+  conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
@@ -237,6 +237,12 @@ routing-judge: setup
 # SUITES="network apps" runs some of them.
 conformance: setup
 	$(BIN)/python -m tests.conformance $(SUITES)
+
+# All tests with the real control plane, in its oldest and newest tested version; it needs micromamba.
+# PODWIRE_TEST_KUBERNETES=1.32 selects another version.
+upstream: setup
+	$(BIN)/python -m tests.support.upstream
+	PODWIRE_TEST_SKIPS=fail $(BIN)/pytest -v tests/upstream
 
 # Every version of kubectl and helm that conda-forge has, each some 100 MB; it needs micromamba.
 clients: setup

@@ -64,6 +64,7 @@ nav:
       - troubleshooting.md
   - Run:
       - clusters.md
+      - real-control-plane.md
       - containers.md
       - machines.md
       - clients.md

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -14,14 +15,33 @@ if TYPE_CHECKING:
 
 # The version that the built-in control plane imitates, and that .ci/install-peers installs.
 CURRENT: Final = "1.34"
+# The oldest tested version, which ``make upstream`` installs.
+OLDEST: Final = "1.30"
 # The version of the tests that name none.
 SELECTED: Final = os.environ.get("PODWIRE_TEST_KUBERNETES", CURRENT)
 
 
+def _prefix(version: str) -> Path:
+    name = "kubernetes-server" if version == CURRENT else f"kubernetes-server-{version}"
+    return CACHE / "podwire-test-peers" / name
+
+
+def install(version: str) -> None:
+    """Install a version with micromamba, unless it is there."""
+    prefix = _prefix(version)
+    if not (prefix / "bin" / "kube-apiserver").exists():
+        create = ["micromamba", "create", "-q", "-y", "-p", str(prefix), "-c", "conda-forge"]
+        subprocess.run([*create, f"kubernetes-server={version}"], check=True)
+
+
 def server_directory(version: str = SELECTED) -> Path:
     """Return the directory for ``--kubernetes``, or skip the test."""
-    name = "kubernetes-server" if version == CURRENT else f"kubernetes-server-{version}"
-    directory = CACHE / "podwire-test-peers" / name / "bin"
+    directory = _prefix(version) / "bin"
     if not (directory / "kube-apiserver").exists():
         pytest.skip(f"needs {directory}, from conda-forge's kubernetes-server={version}")
     return directory
+
+
+if __name__ == "__main__":
+    for each in sorted({OLDEST, CURRENT, SELECTED}):
+        install(each)

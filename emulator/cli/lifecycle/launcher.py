@@ -19,6 +19,7 @@ from podwire.emulator.cli.lifecycle.background import STDERR, abort_start, run_d
 from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
+from podwire.emulator.cluster.spec.real_control_plane import check_service_ranges
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
 from podwire.emulator.cluster.state.log_lines import LogLines
 from podwire.emulator.cluster.state.retention import RetentionPolicy, Start
@@ -101,7 +102,11 @@ def check_size(spec: ClusterSpec) -> None:
 
 def _check_programs(spec: ClusterSpec) -> None:
     """Warn about an untested real control plane; raise UsageError if it cannot run."""
-    if spec.kubernetes and (warning := untested_warning(version_in(spec.kubernetes))):
+    if not spec.kubernetes:
+        return
+    version = version_in(spec.kubernetes)
+    check_service_ranges(spec.service_cidrs, version)
+    if warning := untested_warning(version):
         print(f"podwire: warning: {warning}", file=sys.stderr, flush=True)
 
 

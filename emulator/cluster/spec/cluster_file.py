@@ -260,7 +260,7 @@ def _read_document(document: Any, options: ClusterOptions) -> ClusterSpec:
     top.refuse_unknown()
     check_conflicts(spec)
     if spec.kubernetes:
-        check_combination(spec.era, spans_machines=spec.spans_machines)
+        check_combination(spec.era, spec.etcd_access, spans_machines=spec.spans_machines)
     return spec
 
 

@@ -9,14 +9,23 @@ is rejected.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.server_programs import minor_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.emulator.base.eras import Era
     from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.net.addr import Prefix
+    from podwire.etcd.core.access import EtcdAccess
+
+# Before this minor version, kube-apiserver keeps its ClusterIPs in a bitmap of limited size.
+_LARGE_RANGES_MINOR: Final = 34
+_MAX_BITMAP_BITS: Final = 20
 
 
 def absolute_directory(directory: object, base: str = "") -> str:
@@ -43,7 +52,7 @@ def read_kubernetes(top: Fields, option: str | None) -> str:
     return ""
 
 
-def check_combination(era: Era, *, spans_machines: bool) -> None:
+def check_combination(era: Era, etcd: EtcdAccess, *, spans_machines: bool) -> None:
     """Raise UsageError for a setting that needs the built-in control plane."""
     if era.name != MODERN.name:
         raise UsageError(
@@ -55,3 +64,21 @@ def check_combination(era: Era, *, spans_machines: bool) -> None:
             "kubernetes: cannot be combined with --listen, because a cluster on many machines "
             "needs the built-in control plane; remove either"
         )
+    if etcd.user:
+        raise UsageError(
+            "kubernetes: cannot be combined with --user (etcd.user), because kube-apiserver cannot "
+            "log in to etcd with a password; use a client certificate (--cert and --key)"
+        )
+
+
+def check_service_ranges(ranges: Iterable[Prefix], version: str) -> None:
+    """Raise UsageError for a ``serviceCIDR`` that the kube-apiserver of this version rejects."""
+    if minor_of(version) >= _LARGE_RANGES_MINOR:
+        return
+    for prefix in ranges:
+        shortest = prefix.width - _MAX_BITMAP_BITS
+        if prefix.length < shortest:
+            raise UsageError(
+                f"serviceCIDR: {prefix} is too large for Kubernetes {version}; use /{shortest} or "
+                f"a smaller range, or Kubernetes 1.{_LARGE_RANGES_MINOR}"
+            )

@@ -10,10 +10,13 @@ import pytest
 from podwire import Cluster
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import kubernetes_option, load_spec
+from podwire.emulator.cluster.spec.real_control_plane import check_service_ranges
 from podwire.emulator.cluster.spec.request import FORMAT, Record, Request
 from podwire.emulator.cluster.state.version_skew import BUILT_IN, find_skew
 from podwire.emulator.host import server_programs
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.testing import default_control_plane
+from podwire.etcd.core.access import EtcdAccess
 
 
 @pytest.mark.parametrize(
@@ -57,6 +60,10 @@ def test_a_value_that_is_not_a_path_is_rejected(value):
         ({"era": "2017"}, "the era 2017"),
         ({"era": "2018"}, "the era 2018"),
         ({"spans_machines": True}, "--listen"),
+        (
+            {"etcd_endpoints": ("http://e:1",), "etcd_access": EtcdAccess("u", "p")},
+            r"--user \(etcd.user\)",
+        ),
     ],
 )
 def test_settings_that_need_the_built_in_control_plane_are_rejected_by_name(options, named):
@@ -128,3 +135,14 @@ def test_older_versions_are_rejected_and_newer_ones_draw_a_warning():
         server_programs.check_supported(version)
     assert server_programs.untested_warning("1.34.9") == ""
     assert server_programs.untested_warning("1.35.0").startswith("Kubernetes 1.35.0 is untested")
+
+
+@pytest.mark.parametrize(
+    ("largest", "too_large"), [("10.0.0.0/12", "10.0.0.0/11"), ("fd00::/108", "fd00::/107")]
+)
+def test_only_the_newest_api_server_accepts_a_large_service_range(largest, too_large):
+    ranges = [Prefix.parse_any(largest), Prefix.parse_any(too_large)]
+    check_service_ranges(ranges[:1], "1.33.4")
+    check_service_ranges(ranges, "1.34.0")
+    with pytest.raises(UsageError, match=f"^serviceCIDR: {too_large} is too large for Kubernetes"):
+        check_service_ranges(ranges, "1.33.4")
