@@ -23,9 +23,10 @@ from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import is_deleting, key_of, uid_of
+from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, uid_of
 from podwire.emulator.kube.client.podclaims import uses_claim
 from podwire.emulator.kube.client.resource import (
+    NAMESPACES,
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.informer import Informer
 
 # Concurrent bindings; the next pod is scheduled before the last binding is written.
 MAX_BINDING = 16
@@ -92,6 +94,8 @@ class Scheduler:
         self._wakeup = asyncio.Event()
         self._binding = asyncio.Semaphore(MAX_BINDING)
         self._pods: dict[str, Object] = {}
+        # Watched only once a pod selects namespaces by their labels.
+        self._namespaces: Informer | None = None
         self._budget_lister = self._informers.informer(PODDISRUPTIONBUDGETS).lister
         self._storage = Storage(*(self._informers.informer(kind).lister for kind in _STORAGE_KINDS))
         self._volumes = VolumeBinder(client, self._storage, self._informers.informer(NODES).lister)
@@ -134,20 +138,43 @@ class Scheduler:
                 self._move_all()
         elif node := new["spec"].get("nodeName"):
             self._dequeue(uid)
-            was_there = old is not None and old["spec"].get("nodeName") == node
-            counts = was_there and old is not None and _labels(old) == _labels(new)
-            if not counts and not self._cluster.confirm_binding(old, new):
-                self._cluster.confirm(pod_info(new), node)
-            if not counts and self._queue.wake_dependent(self._env.clock.monotonic()):
-                self._wakeup.set()
+            self._on_bound_pod(old, new, node)
         elif self._responsible_for(new):
             self._pods[uid] = new
             changed = old is None or old["spec"] != new["spec"] or _labels(old) != _labels(new)
             if changed and not self._cluster.is_placed(uid):
-                self._queue.add(pod_info(new))
+                self._queue.add(self._read(new))
                 self._wakeup.set()
         else:
             self._dequeue(uid)
+
+    def _on_bound_pod(self, old: Object | None, new: Object, node: str) -> None:
+        if old is None or old["spec"].get("nodeName") != node:
+            if not self._cluster.confirm_binding(old, new):
+                self._cluster.confirm(self._read(new), node)
+            if self._queue.wake_dependent(self._env.clock.monotonic()):
+                self._wakeup.set()
+        elif _labels(old) != _labels(new):
+            self._cluster.confirm(self._read(new), node)
+            self._move_all()
+        elif is_deleting(new) and not is_deleting(old):
+            self._cluster.mark_terminating(uid_of(new))
+
+    def _read(self, pod: Object) -> PodInfo:
+        """Parse a pod, and start watching namespaces if its rules need their labels."""
+        info = pod_info(pod)
+        if info.rules.needs_namespace_labels and self._namespaces is None:
+            self._namespaces = self._informers.informer(NAMESPACES)
+            self._namespaces.add_handler(self._on_namespace)
+        return info
+
+    def _on_namespace(self, event: str, old: Object | None, new: Object | None) -> None:
+        if new is None:
+            assert old is not None
+            self._cluster.namespace_labels.pop(name_of(old), None)
+        elif old is None or _labels(old) != _labels(new):
+            self._cluster.namespace_labels[name_of(new)] = labels_of(new)
+            self._move_all()
 
     def _dequeue(self, uid: str) -> None:
         self._pods.pop(uid, None)
@@ -188,6 +215,8 @@ class Scheduler:
         chosen: dict[str, list[PodInfo]] = {}
         count = 0
         while True:
+            if self._namespaces is not None:
+                await self._namespaces.synced.wait()
             pod = self._queue.pop(clock.monotonic()) if count < MAX_ROUND else None
             if pod is None:
                 await (self._bind_all(group, chosen) if chosen else self._wait())

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.scheduler.core.claims import PodClaims
+from podwire.agents.scheduler.core.claims import CLAIM_IN_USE, PodClaims
 from podwire.agents.scheduler.core.filters import (
     fit_error,
     may_have_victims,
@@ -66,35 +66,56 @@ def schedule(
     nodes = cluster.nodes()
     if claims.problem and nodes:
         return Decision("", whole_cluster_error(len(nodes), claims.problem))
-    topology = topology_for(pod, nodes, has_anti_affinity=cluster.has_anti_affinity)
+    reason_not_to_fit = _cross_node_filter(pod, nodes, cluster, claims)
     enough = nodes_to_find(len(nodes))
     if enough < len(nodes):
         first = rng.randrange(len(nodes))
         nodes = nodes[first:] + nodes[:first]
-    has_volumes = bool(claims.volumes or claims.waiting)
+    nominated = cluster.nominated_node(pod.uid)
+    if nominated:
+        # The node on which pods were preempted for this one is tried first, and wins if it fits.
+        nodes.sort(key=lambda info: info.name != nominated)
     fitting = []
     reasons: list[Sequence[str]] = []
     for info, found in zip(nodes, evaluate(pod, cluster.all_as_seen_by(pod, nodes)), strict=True):
         against = found.against
-        if topology is not None and not against and (reason := topology.reason_not_to_fit(info)):
-            against = [reason]
-        if (
-            has_volumes
-            and not against
-            and info.node
-            and (reason := claims.reason_not_to_fit(info.node))
-        ):
+        if reason_not_to_fit is not None and not against and (reason := reason_not_to_fit(info)):
             against = [reason]
         if against:
             reasons.append(against)
+        elif nominated and info.name == nominated:
+            return Decision(nominated)
         else:
             fitting.append(info)
             if len(fitting) == enough:
                 break
     if fitting:
-        return Decision(best_node(pod, fitting, rng, nodes, cluster.attracting()).name)
+        best = best_node(pod, fitting, rng, nodes, cluster.attracting(), cluster.namespace_labels)
+        return Decision(best.name)
     candidate, why = _preempt(pod, cluster, nodes, reasons, claims, budgets)
     return Decision("", fit_error(len(nodes), reasons, why), candidate)
+
+
+def _cross_node_filter(
+    pod: PodInfo, nodes: Sequence[NodeInfo], cluster: ClusterState, claims: PodClaims
+) -> Callable[[NodeInfo], str] | None:
+    """Return the filter for volumes and for pods on other nodes; None if the pod needs none.
+
+    The filter returns why the pod cannot run on a node, or "".
+    """
+    topology = topology_for(pod, nodes, cluster)
+    if topology is None and not claims.volumes and not claims.waiting:
+        return None
+    is_claim_taken = claims.is_taken(pod.namespace, nodes)
+
+    def reason_not_to_fit(info: NodeInfo) -> str:
+        if is_claim_taken:
+            return CLAIM_IN_USE
+        if reason := claims.reason_not_to_fit(info.node or {}):
+            return reason
+        return "" if topology is None else topology.reason_not_to_fit(info)
+
+    return reason_not_to_fit
 
 
 def _preempt(
@@ -121,9 +142,8 @@ def _preempt(
         if against:
             return against
         others = [left if info.name == left.name else info for info in nodes]
-        topology = topology_for(pod, others, has_anti_affinity=cluster.has_anti_affinity)
-        reason = "" if topology is None else topology.reason_not_to_fit(left)
-        reason = reason or claims.reason_not_to_fit(left.node or {})
+        reason_not_to_fit = _cross_node_filter(pod, others, cluster, claims)
+        reason = "" if reason_not_to_fit is None else reason_not_to_fit(left)
         return [reason] if reason else ()
 
     candidate, why = find_victims(pod, candidates, tuple(budgets()), refusals)

@@ -13,6 +13,7 @@ from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     key_of,
+    labels_of,
     resource_version,
     uid_of,
 )
@@ -23,13 +24,20 @@ from podwire.emulator.kube.client.volume_matching import NO_PROVISIONER, is_rese
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from podwire.agents.scheduler.core.cluster import PodInfo
+    from podwire.agents.scheduler.core.cluster import NodeInfo, PodInfo
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.store import Lister
 
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 CONFLICT = "node(s) had volume node affinity conflict"
 ELSEWHERE = "node(s) didn't find available persistent volumes to bind"
+WRONG_ZONE = "node(s) had no available volume zone"
+CLAIM_IN_USE = (
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already "
+    "in-use by another pod"
+)
+# Labels that tie a volume to nodes with the same value; "__" separates a volume's alternatives.
+_ZONE_LABELS = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 
 
 class Storage(NamedTuple):
@@ -46,7 +54,8 @@ class PodClaims(NamedTuple):
     ``volumes`` are those that the pod has already, ``waiting`` the claims that get theirs on the
     pod's node once it is chosen.  ``assumed`` are the nodes that were chosen for those claims on
     behalf of other pods; the claims' annotations may not show them yet.  ``static`` are those of
-    ``waiting`` that need an existing volume.
+    ``waiting`` that need an existing volume, and ``classes`` the StorageClasses that provision the
+    others.  ``exclusive`` are the names of the claims with the access mode ReadWriteOncePod.
     """
 
     problem: str = ""
@@ -54,6 +63,16 @@ class PodClaims(NamedTuple):
     waiting: tuple[Object, ...] = ()
     assumed: tuple[str, ...] = ()
     static: tuple[StaticClaim, ...] = ()
+    classes: tuple[Object, ...] = ()
+    exclusive: tuple[str, ...] = ()
+
+    def is_taken(self, namespace: str, nodes: Iterable[NodeInfo]) -> bool:
+        """Check whether a pod on one of the nodes uses one of the ``exclusive`` claims."""
+        if not self.exclusive:
+            return False
+        others = (pod for info in nodes for pod in info.pods.values() if pod.namespace == namespace)
+        used = (claim.name for pod in others for claim in pod_claims(pod.name, pod.spec))
+        return any(name in self.exclusive for name in used)
 
     def reason_not_to_fit(self, node: Mapping[str, Any]) -> str:
         """Why the volumes cannot be used on a node, "" if they can."""
@@ -61,9 +80,36 @@ class PodClaims(NamedTuple):
             return CONFLICT
         if self.static and match_volumes(self.static, node) is None:
             return ELSEWHERE
+        if not all(_can_provision_on(each, node) for each in self.classes):
+            return ELSEWHERE
+        if not all(_is_in_zone_of(each, node) for each in self.volumes):
+            return WRONG_ZONE
         # A volume may be on its way already, to the node that was chosen first.
         chosen = {annotations_of(each).get(SELECTED_NODE) or name_of(node) for each in self.waiting}
         return ELSEWHERE if chosen.union(self.assumed) - {name_of(node)} else ""
+
+
+def _can_provision_on(storage_class: Object, node: Mapping[str, Any]) -> bool:
+    """Check a node against ``allowedTopologies``, whose terms are alternatives."""
+    terms = storage_class.get("allowedTopologies")
+    if not terms:
+        return True
+    labels = labels_of(node)
+    for term in terms:
+        expressions = term.get("matchLabelExpressions") or ()
+        if expressions and all(
+            labels.get(e["key"]) in (e.get("values") or ()) for e in expressions
+        ):
+            return True
+    return False
+
+
+def _is_in_zone_of(volume: Object, node: Mapping[str, Any]) -> bool:
+    """Check a volume's zone and region labels; a node with neither label fits every volume."""
+    labels, wanted = labels_of(node), labels_of(volume)
+    if not any(key in labels for key in _ZONE_LABELS):
+        return True
+    return all(labels.get(key) in wanted[key].split("__") for key in _ZONE_LABELS if key in wanted)
 
 
 class BindingProgress(NamedTuple):
@@ -91,6 +137,7 @@ def claims_of(
     """Look up the claims of a pod; ``assumptions`` is called only if one of them is unbound."""
     volumes: list[Object] = []
     waiting: list[Object] = []
+    exclusive: list[str] = []
     immediate = False
     for _, name, is_ephemeral in pod_claims(pod.name, pod.spec):
         claim = storage.claims.get(pod.namespace, name)
@@ -105,6 +152,8 @@ def claims_of(
             return PodClaims(f'persistentvolumeclaim "{name}" is being deleted')
         if is_ephemeral and (why := not_made_for(claim, pod.name, pod.uid)):
             return PodClaims(why)
+        if "ReadWriteOncePod" in (claim["spec"].get("accessModes") or ()):
+            exclusive.append(name)
         phase = (claim.get("status") or {}).get("phase")
         bound = claim["spec"].get("volumeName") or ""
         if phase == "Bound" or phase == "Lost":
@@ -120,15 +169,25 @@ def claims_of(
     if immediate:
         return PodClaims("pod has unbound immediate PersistentVolumeClaims")
     if not waiting:
-        return PodClaims("", tuple(volumes))
+        return PodClaims(volumes=tuple(volumes), exclusive=tuple(exclusive))
     known = assumptions()
-    static = tuple(
-        static_claim(each, storage.volumes.list(), known.volumes)
-        for each in waiting
-        if (_delayed_binding_class(each, storage) or {}).get("provisioner") == NO_PROVISIONER
-    )
+    static: list[StaticClaim] = []
+    classes: list[Object] = []
+    for claim in waiting:
+        storage_class = _delayed_binding_class(claim, storage) or {}
+        if storage_class.get("provisioner") == NO_PROVISIONER:
+            static.append(static_claim(claim, storage.volumes.list(), known.volumes))
+        else:
+            classes.append(storage_class)
     assumed = tuple(known.nodes[key] for key in map(key_of, waiting) if key in known.nodes)
-    return PodClaims("", tuple(volumes), tuple(waiting), assumed, static)
+    return PodClaims(
+        volumes=tuple(volumes),
+        waiting=tuple(waiting),
+        assumed=assumed,
+        static=tuple(static),
+        classes=tuple(classes),
+        exclusive=tuple(exclusive),
+    )
 
 
 def binding_progress(

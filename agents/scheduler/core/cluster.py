@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.scheduler.core.preferences import ZONE
 from podwire.agents.scheduler.core.resources import amounts, nonzero_requests, pod_requests
-from podwire.agents.scheduler.core.topology import Rules, rules_of
+from podwire.agents.scheduler.core.rules import Rules, rules_of
 from podwire.emulator.kube.apimachinery.hostports import host_ports
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import controller_of, labels_of, uid_of
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, labels_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 # For nodes that do not report a number of pods; the default of the kubelet's --max-pods.
 DEFAULT_MAX_PODS = 110
 # Metadata that a PodInfo depends on and that can change.
-_COUNTED = ("labels", "ownerReferences")
+_COUNTED = ("labels", "ownerReferences", "deletionTimestamp")
 
 
 class PodInfo(NamedTuple):
@@ -48,6 +48,7 @@ class PodInfo(NamedTuple):
     created: str
     signature: str
     """All that a node is asked for, in one text: pods with the same fit on the same nodes."""
+    is_terminating: bool
 
     @property
     def key(self) -> str:
@@ -77,6 +78,7 @@ def pod_info(pod: Mapping[str, Any]) -> PodInfo:
         rules=rules_of(spec, namespace_of(pod), labels_of(pod)),
         created=pod["metadata"].get("creationTimestamp") or "",
         signature=repr((chosen, near, requests, nonzero, ports)),
+        is_terminating=is_deleting(pod),
     )
 
 
@@ -170,6 +172,8 @@ class ClusterState:
         self._anti_affinity_pods: dict[str, None] = {}
         self._attracting: dict[str, None] = {}
         self._nominations: dict[str, Nomination] = {}
+        # By the namespace's name; filled only once a pod selects namespaces by their labels.
+        self.namespace_labels: dict[str, Mapping[str, str]] = {}
 
     @property
     def has_anti_affinity(self) -> bool:
@@ -202,6 +206,11 @@ class ClusterState:
     def withdraw(self, uid: str) -> None:
         """A pod does not wait for a node any more."""
         self._nominations.pop(uid, None)
+
+    def nominated_node(self, uid: str) -> str:
+        """Return the node on which other pods were preempted for a pod, or ""."""
+        nominated = self._nominations.get(uid)
+        return "" if nominated is None else nominated.node
 
     def waits_for_victims(self, uid: str) -> bool:
         """Whether pods that are to leave for this one are still there."""
@@ -277,6 +286,12 @@ class ClusterState:
         pods[uid] = pods.pop(uid)._replace(spec=spec)
         del self._assumed[uid]
         return True
+
+    def mark_terminating(self, uid: str) -> None:
+        """Record a placed pod's deletion; it uses its resources until it is gone."""
+        if (node := self._placed.get(uid)) is not None:
+            pods = self._nodes[node].pods
+            pods[uid] = pods[uid]._replace(is_terminating=True)
 
     def remove_pod(self, uid: str) -> None:
         """A pod was deleted or has finished."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.scheduler.core.claims import CLAIM_IN_USE
 from podwire.agents.scheduler.core.preemption import NOT_HELPFUL
 from podwire.agents.scheduler.core.topology import (
     ANTI_AFFINITY,
@@ -30,7 +31,14 @@ if TYPE_CHECKING:
 
 NO_PORTS: Final = "node(s) didn't have free ports for the requested pod ports"
 FULL: Final = "Too many pods"
-_UNTIL_PODS_LEAVE: Final = (NO_PORTS, FULL, ANTI_AFFINITY, EXISTING_ANTI_AFFINITY, SPREAD)
+_UNTIL_PODS_LEAVE: Final = (
+    NO_PORTS,
+    FULL,
+    CLAIM_IN_USE,
+    ANTI_AFFINITY,
+    EXISTING_ANTI_AFFINITY,
+    SPREAD,
+)
 _UNSCHEDULABLE_TAINT = {"key": UNSCHEDULABLE, "effect": "NoSchedule"}
 
 

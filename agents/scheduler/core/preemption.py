@@ -46,14 +46,14 @@ class Budget(NamedTuple):
 
 
 def read_budgets(budgets: Iterable[Mapping[str, Any]]) -> tuple[Budget, ...]:
-    """Read PodDisruptionBudgets; those that select nothing are left out."""
+    """Read PodDisruptionBudgets; preemption ignores those with an empty selector."""
     found = []
     for each in budgets:
         try:
             selector = from_label_selector((each.get("spec") or {}).get("selector"))
         except SelectorError:
             continue
-        if selector is not None:
+        if selector is not None and selector.requirements:
             status = each.get("status") or {}
             allowed = int(status.get("disruptionsAllowed") or 0)
             going = frozenset(status.get("disruptedPods") or ())

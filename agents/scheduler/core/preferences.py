@@ -11,14 +11,14 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.scheduler.core.topology import count_pods
+from podwire.agents.scheduler.core.topology import count_pods, spread_counts
 from podwire.emulator.kube.client.meta import labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.scheduler.core.cluster import NodeInfo, PodInfo
-    from podwire.agents.scheduler.core.topology import Spread
+    from podwire.agents.scheduler.core.rules import NamespaceLabels, Spread
 
 MAX_SCORE: Final = 100
 # What required affinity of a pod that is there counts for one that could join it.
@@ -33,6 +33,7 @@ def affinity_scores(
     fitting: Sequence[NodeInfo],
     nodes: Sequence[NodeInfo],
     attracting: Iterable[tuple[NodeInfo, PodInfo]],
+    namespace_labels: NamespaceLabels,
 ) -> list[int]:
     """0 to 100 for each fitting node, by the wishes of the pod and of those that are there.
 
@@ -40,13 +41,13 @@ def affinity_scores(
     """
     sums: Counter[tuple[str, str]] = Counter()
     for weight, term in pod.rules.preferred:
-        for domain, count in count_pods(term, nodes).items():
+        for domain, count in count_pods(term, nodes, namespace_labels).items():
             sums[term.key, domain] += weight * count
     for info, other in attracting:
         labels = labels_of(info.node) if info.node is not None else {}
         required = ((REQUIRED_WEIGHT, term) for term in other.rules.affinity)
         for weight, term in (*required, *other.rules.preferred):
-            if term.key in labels and term.matches(pod.namespace, pod.labels):
+            if term.key in labels and term.matches(pod, namespace_labels):
                 sums[term.key, labels[term.key]] += weight
     if not sums:
         return [0] * len(fitting)
@@ -65,7 +66,7 @@ def spread_scores(
 ) -> list[int]:
     """0 to 100 for each fitting node: more where fewer of the pod's like are."""
     if pod.rules.even is not None:
-        costs = _own_costs(pod.rules.even, fitting, nodes)
+        costs = _own_costs(pod, pod.rules.even, fitting, nodes)
     else:
         costs = _default_costs(pod, fitting, nodes)
     # Few differ.
@@ -82,14 +83,16 @@ def spread_scores(
 
 
 def _own_costs(
-    constraints: Sequence[Spread], fitting: Sequence[NodeInfo], nodes: Sequence[NodeInfo]
+    pod: PodInfo,
+    constraints: Sequence[Spread],
+    fitting: Sequence[NodeInfo],
+    nodes: Sequence[NodeInfo],
 ) -> list[int | None]:
     """None for nodes without one of the labels."""
     labels = [labels_of(info.node or {}) for info in fitting]
     has_all = [all(each.term.key in own for each in constraints) for own in labels]
     sums = [0.0] * len(fitting)
-    for each in constraints:
-        counts = count_pods(each.term, nodes)
+    for each, counts in zip(constraints, spread_counts(pod, constraints, nodes), strict=True):
         known = [own[each.term.key] for own, has in zip(labels, has_all, strict=True) if has]
         cost = _cost(len(set(known)), each.max_skew)
         for place, own in enumerate(labels):

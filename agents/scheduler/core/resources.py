@@ -39,30 +39,43 @@ def amounts(quantities: Mapping[str, Any] | None) -> Amounts:
     return {name: amount(name, str(text)) for name, text in (quantities or {}).items()}
 
 
-def pod_requests(spec: Mapping[str, Any]) -> Amounts:
-    """A pod's requests: the sum of its containers, or an init container's if that is more."""
-    total = _sum(_requests(c) for c in spec.get("containers") or ())
-    sidecars: Amounts = {}
-    peak: Amounts = {}
-    for container in spec.get("initContainers") or ():
-        requests = _requests(container)
-        if container.get("restartPolicy") == "Always":
-            sidecars = _sum((sidecars, requests))
-            requests = sidecars
-        else:
-            requests = _sum((sidecars, requests))
-        peak = _max(peak, requests)
-    return _sum((_max(_sum((total, sidecars)), peak), amounts(spec.get("overhead"))))
+def pod_requests(spec: Mapping[str, Any], defaults: Amounts | None = None) -> Amounts:
+    """Return what a pod needs on a node, including the overhead of its runtime.
+
+    ``spec.resources`` overrides the containers' requests, for each resource that it names.
+    ``defaults`` are assumed for containers that do not request these resources.
+    """
+    total = _container_requests(spec, defaults or {})
+    if pod_level := spec.get("resources"):
+        # As in the API server's defaults, a limit counts if nothing requests the resource.
+        requested = _container_requests(spec, {})
+        limits = amounts(pod_level.get("limits"))
+        total |= {name: requested.get(name, limit) for name, limit in limits.items()}
+        total |= amounts(pod_level.get("requests"))
+    if overhead := spec.get("overhead"):
+        return _sum((total, amounts(overhead)))
+    return total
 
 
 def nonzero_requests(spec: Mapping[str, Any]) -> tuple[int, int]:
     """(cpu milli, memory bytes) for scoring, with defaults for containers without requests."""
-    cpu = memory = 0
-    for container in spec.get("containers") or ():
-        requests = _requests(container)
-        cpu += requests.get("cpu", DEFAULT_CPU_MILLI)
-        memory += requests.get("memory", DEFAULT_MEMORY_BYTES)
-    return cpu, memory
+    requests = pod_requests(spec, {"cpu": DEFAULT_CPU_MILLI, "memory": DEFAULT_MEMORY_BYTES})
+    return requests.get("cpu", 0), requests.get("memory", 0)
+
+
+def _container_requests(spec: Mapping[str, Any], defaults: Amounts) -> Amounts:
+    """Return the sum of the containers and sidecars, or an init container's if that is more."""
+    total = _sum(defaults | _requests(c) for c in spec.get("containers") or ())
+    if not spec.get("initContainers"):
+        return total
+    sidecars: Amounts = {}
+    peak: Amounts = {}
+    for container in spec["initContainers"]:
+        requests = _sum((sidecars, defaults | _requests(container)))
+        if container.get("restartPolicy") == "Always":
+            sidecars = requests
+        peak = _max(peak, requests)
+    return _max(_sum((total, sidecars)), peak)
 
 
 def _requests(container: Mapping[str, Any]) -> Amounts:

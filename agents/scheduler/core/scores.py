@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.agents.scheduler.core.cluster import NodeInfo, PodInfo
+    from podwire.agents.scheduler.core.rules import NamespaceLabels
 
 SPREAD_WEIGHT = 2
 TAINT_WEIGHT = 3
@@ -33,13 +34,14 @@ def best_node(
     rng: random.Random,
     nodes: Sequence[NodeInfo] = (),
     attracting: Iterable[tuple[NodeInfo, PodInfo]] = (),
+    namespace_labels: NamespaceLabels | None = None,
 ) -> NodeInfo:
     """The node with the highest score; ``rng`` chooses among equals (selectHost).
 
     ``nodes`` are all, by default those that fit; see ``affinity_scores``.
     """
     spread = spread_scores(pod, fitting, nodes or fitting)
-    company = affinity_scores(pod, fitting, nodes or fitting, attracting)
+    company = affinity_scores(pod, fitting, nodes or fitting, attracting, namespace_labels or {})
     found = [*evaluate(pod, fitting)]
     taints = _invert([each.taints for each in found])
     affinity = _normalise([each.wishes for each in found])

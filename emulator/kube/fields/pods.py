@@ -50,14 +50,7 @@ _NODE_AFFINITY: Final = {
 }
 _POD_TERM: Final = {
     **used_by(_SCHEDULER, "matchLabelKeys mismatchLabelKeys namespaces topologyKey"),
-    **used_by(_SCHEDULER, labelSelector=LABEL_SELECTOR),
-    "namespaceSelector": Implemented(
-        _SCHEDULER,
-        each_of(
-            "matchExpressions matchLabels",
-            NotEmulated("the scheduler ignores it", by_control_plane=True),
-        ),
-    ),
+    **used_by(_SCHEDULER, labelSelector=LABEL_SELECTOR, namespaceSelector=LABEL_SELECTOR),
 }
 _POD_AFFINITY: Final = used_by(
     _SCHEDULER,
@@ -72,9 +65,7 @@ _AFFINITY: Final = {
 }
 _SPREAD: Final = {
     **used_by(_SCHEDULER, "matchLabelKeys maxSkew minDomains topologyKey whenUnsatisfiable"),
-    **used_by(_SCHEDULER, labelSelector=LABEL_SELECTOR),
-    "nodeAffinityPolicy": NotEmulated("Honor applies", ("Ignore",), by_control_plane=True),
-    "nodeTaintsPolicy": NotEmulated("Ignore applies", ("Honor",), by_control_plane=True),
+    **used_by(_SCHEDULER, "nodeAffinityPolicy nodeTaintsPolicy", labelSelector=LABEL_SELECTOR),
 }
 _TOLERATION: Final = {
     **used_by(_PLACEMENT, "effect key operator value"),

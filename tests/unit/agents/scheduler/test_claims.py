@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from podwire.agents.scheduler.core.algorithm import schedule
-from podwire.agents.scheduler.core.claims import PodClaims, Storage, claims_of
+from podwire.agents.scheduler.core.claims import CLAIM_IN_USE, PodClaims, Storage, claims_of
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
 from podwire.emulator.kube.client.store import Store
 
@@ -31,9 +31,10 @@ def volume_on(node: str) -> Object:
     return {"metadata": {"name": "v"}, "spec": {"nodeAffinity": {"required": term}}}
 
 
-def look_up(found: Object | None, *volumes: Object) -> PodClaims:
+def look_up(found: Object | None, *volumes: Object, **class_fields: Any) -> PodClaims:
     stores = [Store(), Store(), Store()]
-    for store, objects in zip(stores, ([found] if found else [], volumes, [LATER]), strict=True):
+    classes = [LATER | class_fields]
+    for store, objects in zip(stores, ([found] if found else [], volumes, classes), strict=True):
         for obj in objects:
             store.put(obj)
     return claims_of(pod_info(POD), Storage(*stores))
@@ -92,3 +93,39 @@ def test_a_claim_that_waits_for_its_pod_keeps_the_first_choice() -> None:
     chosen = claim()
     chosen["metadata"]["annotations"] = {"volume.kubernetes.io/selected-node": "n2"}
     assert decide(look_up(chosen)) == ("n2", "")
+
+
+def fits(claims: PodClaims, labels: dict[str, str]) -> bool:
+    return not claims.reason_not_to_fit({"metadata": {"name": "n", "labels": labels}})
+
+
+def test_a_class_provisions_only_in_its_allowed_topologies() -> None:
+    terms = [{"matchLabelExpressions": [{"key": "rack", "values": [rack]}]} for rack in "12"]
+    claims = look_up(claim(), allowedTopologies=terms)
+    assert [fits(claims, {"rack": rack}) for rack in "123"] == [True, True, False]
+    assert not fits(claims, {})
+
+
+def test_a_volumes_zone_label_excludes_nodes_of_other_zones() -> None:
+    zone = "topology.kubernetes.io/zone"
+    volume = {"metadata": {"name": "v", "labels": {zone: "a__b"}}, "spec": {}}
+    claims = look_up(claim(volume="v", **BOUND), volume)
+    assert [fits(claims, {zone: name}) for name in "abc"] == [True, True, False]
+    assert fits(claims, {})
+
+
+def test_a_read_write_once_pod_claim_has_one_user_whom_a_higher_priority_preempts() -> None:
+    exclusive = claim(volume="v", **BOUND)
+    exclusive["spec"]["accessModes"] = ["ReadWriteOncePod"]
+    claims = look_up(exclusive, volume_on("n1"))
+    cluster = ClusterState()
+    cluster.set_node({"metadata": {"name": "n1", "labels": {"host": "n1"}}})
+    incoming = pod_info(POD)
+    cluster.confirm(incoming._replace(uid="elsewhere", namespace="b"), "n1")
+    assert schedule(incoming, cluster, random.Random(1), claims).node == "n1"
+    user = incoming._replace(uid="user")
+    cluster.confirm(user, "n1")
+    assert f"1 {CLAIM_IN_USE}." in schedule(incoming, cluster, random.Random(1), claims).message
+    urgent = schedule(incoming._replace(priority=1), cluster, random.Random(1), claims)
+    assert urgent.preemption is not None
+    assert urgent.preemption.victims == (user,)

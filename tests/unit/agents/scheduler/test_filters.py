@@ -11,7 +11,7 @@ from podwire.agents.scheduler.core.algorithm import nodes_to_find, schedule
 from podwire.agents.scheduler.core.cluster import ClusterState, NodeInfo, pod_info
 from podwire.agents.scheduler.core.filters import fit_error, reasons_not_to_fit
 from podwire.agents.scheduler.core.preemption import NEVER, NO_VICTIMS, NOT_HELPFUL
-from podwire.agents.scheduler.core.resources import pod_requests
+from podwire.agents.scheduler.core.resources import nonzero_requests, pod_requests
 from podwire.agents.scheduler.core.scores import best_node
 from podwire.emulator.kube.client.placement import matches_term, tolerates
 
@@ -285,3 +285,18 @@ def test_the_only_node_that_fits_is_found_among_many() -> None:
         cluster.set_node(info.node)
     for seed in range(5):
         assert schedule(pod_info(pod()), cluster, random.Random(seed)).node == "n123"
+
+
+def test_pod_level_resources_override_the_containers_for_the_resources_they_name() -> None:
+    containers = [{"resources": {"requests": {"cpu": "1", "memory": "10"}}}, {}]
+
+    def requests(**resources: Object) -> tuple[int, ...]:
+        spec = {"containers": containers, "overhead": {"cpu": "5m"}, "resources": resources}
+        return tuple(pod_requests(spec).values())
+
+    assert requests(requests={"cpu": "3"}) == (3005, 10)
+    assert requests(limits={"cpu": "3", "hugepages-2Mi": "8"}) == (1005, 10, 8)
+    sidecar = {"restartPolicy": "Always"}
+    spec: Object = {"containers": containers, "initContainers": [sidecar]}
+    assert nonzero_requests(spec)[0] == 1200
+    assert nonzero_requests(spec | {"resources": {"requests": {"cpu": "2"}}})[0] == 2000
