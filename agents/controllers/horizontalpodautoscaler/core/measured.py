@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import phase_of
 from podwire.emulator.base.go.durations import parse_duration_s
-from podwire.emulator.kube.apimachinery.objects import condition_of, name_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, dig, items, name_of
+from podwire.emulator.kube.apimachinery.policy.quota import charged_amounts
 from podwire.emulator.kube.apimachinery.quantity import parse
 from podwire.emulator.kube.client.meta import is_deleting, parse_time
 
@@ -70,8 +71,16 @@ def samples_of(metrics: Iterable[Object], goal: Goal) -> dict[str, Sample]:
 
 def request_of(pod: Mapping[str, Any], goal: Goal) -> float:
     """The request of a pod, or of one of its containers; MetricError if there is none."""
+    spec = pod["spec"]
+    if not goal.container and dig(spec, "resources", "requests"):
+        amount = charged_amounts(spec, "requests").get(goal.resource)
+        if amount is None:
+            text = f"missing pod-level request for {goal.resource} in Pod {name_of(pod)}"
+            raise MetricError(text)
+        return float(parse(amount))
+    sidecars = [c for c in items(spec, "initContainers") if c.get("restartPolicy") == "Always"]
     total = 0.0
-    for container in pod["spec"].get("containers") or ():
+    for container in items(spec, "containers") + sidecars:
         if goal.container not in ("", container["name"]):
             continue
         amount = ((container.get("resources") or {}).get("requests") or {}).get(goal.resource)

@@ -42,6 +42,21 @@ def add(total: Amounts, more: Amounts) -> None:
 
 
 def amounts_of_pod(spec: Object, kind: str) -> Amounts:
+    """Return a pod's ``requests`` or ``limits``; ``spec.resources`` overrides the containers'."""
+    pod_level = dig(spec, "resources", kind) or {}
+    return _amounts_of_containers(spec, kind) | {key: str(pod_level[key]) for key in pod_level}
+
+
+def charged_amounts(spec: Object, kind: str) -> Amounts:
+    """Return ``amounts_of_pod`` plus the runtime's overhead, which adds no limit to a pod."""
+    total = amounts_of_pod(spec, kind)
+    for name, amount in (spec.get("overhead") or {}).items():
+        if kind == "requests" or name in total:
+            add(total, {name: amount})
+    return total
+
+
+def _amounts_of_containers(spec: Object, kind: str) -> Amounts:
     """The ``requests`` or ``limits`` of all containers.
 
     Init containers run one after the other, alongside the sidecars that started before them.
@@ -92,11 +107,11 @@ def _counts(pod: Object, now: float) -> bool:
 
 def _compute(spec: Object) -> Amounts:
     out: Amounts = {}
-    for name, amount in amounts_of_pod(spec, "requests").items():
+    for name, amount in charged_amounts(spec, "requests").items():
         out[f"requests.{name}"] = amount
         if name in _BARE or name.startswith("hugepages-"):
             out[name] = amount
-    for name, amount in amounts_of_pod(spec, "limits").items():
+    for name, amount in charged_amounts(spec, "limits").items():
         out[f"limits.{name}"] = amount
     return out
 
@@ -244,6 +259,8 @@ def violation(
 
 
 def _missing(spec: Object, wanted: Iterable[str]) -> str:
+    if dig(spec, "resources", "requests") or dig(spec, "resources", "limits"):
+        return ""
     lacking: dict[str, list[str]] = {}
     for container in items(spec, "containers") + items(spec, "initContainers"):
         resources: Any = container.get("resources") or {}

@@ -6,7 +6,7 @@ from typing import Any
 
 from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds
+from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds, violation
 
 NOW = 1_700_000_000.0
 
@@ -78,3 +78,14 @@ def test_only_kinds_that_a_quota_names_are_counted() -> None:
     assert counted_kinds(quota(requests_storage="1Gi"), kinds) == ["persistentvolumeclaims"]
     named = {"spec": {"hard": {"count/deployments.apps": "1", "secrets": "1"}}}
     assert counted_kinds(named, kinds) == ["deployments.apps", "secrets"]
+
+
+def test_pod_level_resources_override_the_containers_and_overhead_is_added() -> None:
+    kind, sandboxed = pod("100m", "64Mi")
+    sandboxed["spec"]["resources"] = {"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}
+    sandboxed["spec"]["overhead"] = {"cpu": "250m", "memory": "16Mi"}
+    limited = quota(cpu="9", memory="1Gi", limits_cpu="9", limits_memory="1Gi")
+    expected = {"cpu": "1250m", "memory": "80Mi", "limits.cpu": "2250m", "limits.memory": "0"}
+    assert used(limited, (kind, sandboxed)) == expected
+    # Its containers need not have limits of their own.
+    assert violation(limited, dict.fromkeys(expected, "0"), kind, sandboxed, None, NOW) == ""

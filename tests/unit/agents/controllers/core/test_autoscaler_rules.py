@@ -126,6 +126,18 @@ def test_each_lack_of_data_has_its_error() -> None:
     assert request_of(worker("pod"), Goal("cpu", "proxy")) == 2
 
 
+def test_a_pods_request_includes_sidecars_unless_the_pod_has_its_own() -> None:
+    setup = {"name": "setup", "resources": {"requests": {"cpu": "50"}}}
+    sidecar = {"name": "mesh", "restartPolicy": "Always", "resources": {"requests": {"cpu": "1"}}}
+    spec: Object = {"containers": CONTAINERS, "initContainers": [setup, sidecar]}
+    assert request_of(pod(spec=spec), Goal("cpu")) == 9
+    spec |= {"resources": {"requests": {"cpu": "60"}}, "overhead": {"cpu": "1"}}
+    assert request_of(pod(spec=spec), Goal("cpu")) == 61
+    assert request_of(pod(spec=spec), Goal("cpu", "mesh")) == 1
+    with pytest.raises(MetricError, match="missing pod-level request for memory in Pod pod"):
+        request_of(pod(spec=spec), Goal("memory"))
+
+
 def metrics(name: str, **usage_by_container: Object | None) -> Object:
     containers = [{"name": key, "usage": usage} for key, usage in usage_by_container.items()]
     return obj(name) | {"containers": containers, "timestamp": stamp(), "window": "15s"}
