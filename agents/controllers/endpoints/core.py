@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 # Addresses one Endpoints object carries (maxCapacity); EndpointSlices carry them all.
 MAX_ADDRESSES = 1000
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
+MANAGED_BY_CONTROLLER = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 
 
 def plan_endpoints(
@@ -55,7 +56,8 @@ def plan_endpoints(
     truncated = len(chosen) > MAX_ADDRESSES
     if truncated:
         chosen = sorted(chosen, key=lambda b: not b.serving)[:MAX_ADDRESSES]
-    labels = dict(labels_of(service))
+    labels = {key: value for key, value in labels_of(service).items() if key != HEADLESS_LABEL}
+    labels |= MANAGED_BY_CONTROLLER
     if is_headless(service):
         labels[HEADLESS_LABEL] = ""
     annotations = {OVER_CAPACITY: "truncated"} if truncated else {}

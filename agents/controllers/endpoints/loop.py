@@ -54,7 +54,7 @@ class EndpointsLoop:
         current = self._endpoints.lister.get_by_key(key)
         with self._pace.resting_after(key, len(pods)):
             plan = plan_endpoints(service, pods, current, self._pods.seen(key))
-            return await self._context.carry_out(plan)
+            return await self._context.carry_out(self._pods.trigger_times.annotate(service, plan))
 
 
 CONTROLLER = ControllerRecord(

@@ -137,6 +137,7 @@ class EndpointSliceLoop:
                 plan = self._plan_all(key, service, pods, [*current])
             else:
                 plan = self._plan_changes(key, service, layouts)
+            plan = self._pods.trigger_times.annotate(service, plan)
             try:
                 return await self._context.carry_out(plan)
             except (ApiError, ApiUnreachableError):

@@ -18,6 +18,7 @@ from podwire.agents.controllers.shared.core.actions import (
     replacing,
 )
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
+from podwire.agents.controllers.shared.core.trigger_times import TRIGGER_TIME
 from podwire.emulator.kube.apimachinery.names import generate_name
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
@@ -40,10 +41,7 @@ SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 # Endpoints with this annotation are locks of leader elections of old programs.
 LEADER: Final = "control-plane.alpha.kubernetes.io/leader"
 # Annotations that describe the Endpoints object only.
-_NOT_COPIED: Final = (
-    "kubectl.kubernetes.io/last-applied-configuration",
-    "endpoints.kubernetes.io/last-change-trigger-time",
-)
+_NOT_COPIED: Final = ("kubectl.kubernetes.io/last-applied-configuration", TRIGGER_TIME)
 # Addresses of one subset that are mirrored; upstream's --mirroring-max-endpoints-per-subset.
 MAX_ADDRESSES: Final = 1000
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, is_headless, wants_zone_shares
 from podwire.agents.controllers.shared.core.pods import is_ready
+from podwire.agents.controllers.shared.core.trigger_times import TriggerTimes
 from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import key_of, labels_of
@@ -50,6 +51,7 @@ class ServicePods:
         self._pods.add_handler(self._on_pod)
         # The pods that were seen behind each Service.
         self._seen: dict[str, SeenPods] = {}
+        self.trigger_times = TriggerTimes()
 
     def _on_service(self, event: str, old: Object | None, new: Object | None) -> None:
         if old is not None and new is not None and _wanted_part(old) == _wanted_part(new):
@@ -58,6 +60,7 @@ class ServicePods:
         assert service is not None
         if new is None:
             self._seen.pop(key_of(service), None)
+            self.trigger_times.forget(key_of(service))
         self._on_change(key_of(service), "")
         self._queue.add(key_of(service))
 
@@ -76,8 +79,10 @@ class ServicePods:
             for value in by_label(pod):
                 for service in self._services.lister.by_index(SELECTOR_INDEX, value):
                     if _selects(service, pod):
-                        self._on_change(key_of(service), name_of(pod))
-                        self._queue.add(key_of(service))
+                        key = key_of(service)
+                        self.trigger_times.pod_changed(key, old, new)
+                        self._on_change(key, name_of(pod))
+                        self._queue.add(key)
 
     def service(self, key: str) -> Object | None:
         """The Service of a key, None if there is none."""

@@ -34,10 +34,12 @@ from podwire.agents.controllers.shared.core.backends import (
 from podwire.emulator.kube.apimachinery.names import generate_name
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
+    controller_of,
     is_deleting,
     labels_of,
     owner_reference,
     service_versions,
+    uid_of,
 )
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
@@ -93,11 +95,15 @@ def plan_slices(
 
     With ``seen``, only pods that have changed since the last time are looked at.  ``zones`` has the
     zones of nodes that have one.
+
+    As in Kubernetes, slices stay as they are when their Service loses its selector or becomes an
+    ExternalName, so their endpoints keep getting traffic until someone deletes them.
     """
-    if service is None or is_deleting(service):
-        return Plan()
     auto = auto or AutoHints()
-    types = address_types(service) if wants_endpoints(service) else []
+    if service is None or not wants_endpoints(service):
+        auto.results = {}
+        return Plan()
+    types = address_types(service)
     auto.results = {key: result for key, result in auto.results.items() if key in types}
     actions: list[Action] = []
     for each in types:
@@ -129,8 +135,12 @@ def plan_family(
     for backend in backends(service, pods, seen, 6 if address_type == "IPv6" else 4):
         groups.setdefault(backend.ports, []).append(backend)
     by_ports: dict[tuple[Port, ...], list[Object]] = {}
+    inherited: list[Object] = []
     for endpoint_slice in alive:
-        by_ports.setdefault(_ports_of(endpoint_slice), []).append(endpoint_slice)
+        if _is_of_predecessor(endpoint_slice, service):
+            inherited.append(endpoint_slice)
+        else:
+            by_ports.setdefault(_ports_of(endpoint_slice), []).append(endpoint_slice)
     actions: list[Action] = []
     spare: list[Object] = []
     for ports, endpoint_slices in by_ports.items():
@@ -167,10 +177,18 @@ def plan_family(
             actions.append(_create(service, address_type, (), [], rng))
         elif keep.get("endpoints") or keep.get("ports") or dict(labels_of(keep)) != labels:
             actions.append(_change(keep, (), [], labels))
+    if is_deleting(service):
+        # The garbage collector may be deleting its slices; those that are left stay up to date.
+        actions = [action for action in actions if not isinstance(action, Create)]
     # Deletions last: at no moment is an endpoint missing that was only moved.
-    return Plan(
-        (*actions, *map(_delete, spare), *hints.events(service, address_type, before, result))
-    )
+    actions += map(_delete, spare + inherited)
+    return Plan((*actions, *hints.events(service, address_type, before, result)))
+
+
+def _is_of_predecessor(endpoint_slice: Object, service: Object) -> bool:
+    """Check whether a slice belongs to a deleted Service of the same name."""
+    owner = controller_of(endpoint_slice)
+    return owner is not None and owner.get("uid") != uid_of(service)
 
 
 def _for_hints(draft: _Draft) -> hints.SliceEndpoints:

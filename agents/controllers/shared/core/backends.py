@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
+from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     is_deleting,
@@ -167,10 +168,9 @@ def _target_port(port: Mapping[str, Any], protocol: str, pod: Mapping[str, Any])
         target = port["port"]
     if isinstance(target, int):
         return target
-    for container in pod["spec"].get("containers") or ():
-        for declared in container.get("ports") or ():
-            if (declared.get("name"), declared.get("protocol") or "TCP") == (target, protocol):
-                return int(declared["containerPort"])
+    for declared in container_ports(pod["spec"]):
+        if (declared.get("name"), declared.get("protocol") or "TCP") == (target, protocol):
+            return int(declared["containerPort"])
     return 0
 
 

@@ -28,10 +28,21 @@ from podwire.agents.controllers.shared.core.backends import (
     backends,
     managed_by,
 )
+from podwire.agents.controllers.shared.core.trigger_times import TRIGGER_TIME, TriggerTimes
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
-from tests.support.cluster.controller_values import Object, condition, events, obj, pod, writes
+from tests.support.cluster.controller_values import (
+    Object,
+    condition,
+    controller_reference,
+    events,
+    obj,
+    pod,
+    stamp,
+    writes,
+)
 
 SLICE_LABELS = {MANAGED_BY: MANAGER, SERVICE_NAME: "web"}
+MANAGED = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 PORT_80 = {"name": "", "port": 80, "protocol": "TCP"}
 AUTO = {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}
 ENABLED = "Topology Aware Hints has been enabled"
@@ -123,7 +134,7 @@ def test_ports_with_the_same_addresses_share_a_subset() -> None:
         backend(2, ready=False, node=""),
     ]
     [create] = plan_endpoints(service(ports=ports, clusterIP="None"), pods, None).actions
-    metadata = {"name": "web", "namespace": "shop", "labels": {HEADLESS_LABEL: ""}}
+    metadata = {"name": "web", "namespace": "shop", "labels": MANAGED | {HEADLESS_LABEL: ""}}
     assert create.obj["metadata"] == metadata
     assert create.obj["subsets"] == [
         {
@@ -144,10 +155,10 @@ def test_a_service_without_ports_publishes_addresses_also_of_terminating_pods() 
 
 
 def test_endpoints_lose_what_no_longer_applies_and_are_deleted_with_their_service() -> None:
-    current = obj(annotations={OVER_CAPACITY: "truncated"}) | {"subsets": [{}]}
+    current = obj(labels=MANAGED, annotations={OVER_CAPACITY: "truncated"}) | {"subsets": [{}]}
     body = {"subsets": None, "metadata": {"annotations": {OVER_CAPACITY: None}}}
     assert plan_endpoints(service(), [], current) == Plan((Patch(ENDPOINTS, "shop", "web", body),))
-    assert plan_endpoints(service(), [], obj()) == Plan()
+    assert plan_endpoints(service(), [], obj(labels=MANAGED)) == Plan()
     assert plan_endpoints(None, [], current) == Plan((Delete(ENDPOINTS, "shop", "web"),))
     assert plan_endpoints(None, [], None) == Plan()
 
@@ -195,13 +206,64 @@ def test_a_service_without_pods_keeps_its_first_slice_and_empties_it() -> None:
     assert contents(partial) == [("a", None)]
 
 
-def test_slices_are_deleted_with_the_selector_but_left_to_the_collector_with_the_service() -> None:
-    current = stored_slice("a"), stored_slice("b", deleting=True)
+def test_slices_stay_when_their_service_loses_its_selector_or_is_deleted() -> None:
+    current = stored_slice("a", 1)
     auto = AutoHints(results={"IPv4": ENABLED})
-    assert contents(slices_plan(service(selector=None), [], *current, auto=auto)) == [("a", None)]
+    assert slices_plan(service(selector=None), [], current, auto=auto) == Plan()
     assert auto.results == {}
-    assert slices_plan(service(metadata={"deleting": True}), [], *current) == Plan()
-    assert slices_plan(None, [], *current) == Plan()
+    assert slices_plan(service(type="ExternalName"), [], current) == Plan()
+    assert slices_plan(None, [], current) == Plan()
+
+
+def test_a_service_that_waits_for_a_finalizer_has_its_slices_updated_but_not_created() -> None:
+    leaving = service(metadata={"deleting": True})
+    assert contents(slices_plan(leaving, [backend(2)], stored_slice("a", 1))) == [("a", [2])]
+    assert slices_plan(leaving, [backend(2)]) == Plan()
+
+
+def test_a_recreated_service_replaces_the_slices_of_its_predecessor() -> None:
+    def planned(owner: str) -> list[tuple[str, list[int] | None]]:
+        current = stored_slice("a", 1, ownerReferences=[controller_reference(owner, "Service")])
+        return contents(slices_plan(service(), [backend(1)], current))
+
+    assert planned("web") == []
+    assert planned("earlier") == [("new", [1]), ("a", None)]
+
+
+def test_a_named_port_is_found_in_containers_then_sidecars_but_not_init_containers() -> None:
+    def declaring(number: int, **fields: str) -> Object:
+        return {"ports": [{"name": "http", "containerPort": number}], **fields}
+
+    def ports(**spec: list[Object]) -> list[int]:
+        named = service(ports=[{"port": 80, "targetPort": "http"}])
+        [found] = backends(named, [backend(1, spec=spec)])
+        return [each.port for each in found.ports]
+
+    sidecar = declaring(82, restartPolicy="Always")
+    assert ports(initContainers=[declaring(81), sidecar]) == [82]
+    assert ports(initContainers=[sidecar], containers=[declaring(83)]) == [83]
+    assert ports(initContainers=[declaring(81)]) == []
+
+
+def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
+    times = TriggerTimes()
+
+    def written(plan: Plan) -> str | None:
+        [action] = times.annotate(service(), plan).actions
+        document = action.obj if isinstance(action, Create) else action.body
+        return document["metadata"]["annotations"][TRIGGER_TIME]
+
+    update = plan_endpoints(service(), [backend(1)], obj())
+    times.pod_changed("shop/web", None, backend(1, since=-9))
+    assert written(plan_endpoints(service(), [], None)) == stamp(-1000)
+    for since in (-3, -5, -4):
+        times.pod_changed("shop/web", backend(1, since=-9), backend(1, since=since))
+    assert written(update) == stamp(-5)
+    times.pod_changed("shop/web", backend(1), backend(1, deleting=True))
+    times.pod_changed("shop/web", backend(1), None)
+    assert written(update) is None
+    times.forget("shop/web")
+    assert written(update) == stamp(-1000)
 
 
 def test_traffic_distribution_gives_ready_endpoints_the_hints_that_are_known() -> None:
@@ -359,7 +421,7 @@ def test_a_mirrored_slice_copies_addresses_ports_and_metadata_and_is_patched_in_
 
 def test_endpoints_get_the_subsets_of_new_pods() -> None:
     [create] = plan_endpoints(service(), [backend(1)], None).actions
-    [patch] = plan_endpoints(service(), [backend(1)], obj()).actions
+    [patch] = plan_endpoints(service(), [backend(1)], obj(labels=MANAGED)).actions
     assert patch.body == {"subsets": create.obj["subsets"]}
 
 

@@ -243,7 +243,8 @@ def test_endpoints_follow_the_services_labels() -> None:
     renamed["metadata"]["labels"] = {"tier": "front"}
     (patch,) = plan_endpoints(renamed, [pod(0)], create.obj).actions
     assert isinstance(patch, Patch)
-    assert patch.body == {"metadata": {"labels": {"app": None, "tier": "front"}}}
+    managed = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
+    assert patch.body == {"metadata": {"labels": {"app": None, "tier": "front", **managed}}}
 
 
 @pytest.mark.parametrize(

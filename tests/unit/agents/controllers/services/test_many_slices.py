@@ -87,7 +87,9 @@ class SliceContext:
             old = self.stored.get(key := f"default/{action.name}")
             if isinstance(action, Delete):
                 self.store(key, None)
-            elif old and action.body["metadata"].items() <= old["metadata"].items():
+            elif old and (
+                action.body["metadata"]["resourceVersion"] == old["metadata"]["resourceVersion"]
+            ):
                 self.store(key, old | action.body | {"metadata": old["metadata"]})
             else:
                 raise ApiUnreachableError("the slice is not as it was seen", sent=True)
