@@ -100,7 +100,7 @@ def plan_deployment(
         return _finish(view, actions, now)
     strategy = (deployment["spec"].get("strategy") or {}).get("type", "RollingUpdate")
     actions = _recreate(view, pods) if strategy == "Recreate" else _roll(view)
-    if not actions:
+    if not actions and _is_complete(view):
         actions = _clean_up(view)
     return _finish(view, actions, now)
 
@@ -203,11 +203,15 @@ def _is_saturated(view: _View) -> bool:
     )
 
 
-def _clean_up(view: _View) -> list[Action]:
-    """Delete old revisions beyond the limit once the rollout is complete (cleanupDeployment)."""
+def _is_complete(view: _View) -> bool:
+    """Check whether all pods are new and available; until then, a rollback needs the history."""
     status = view.deployment.get("status") or {}
-    if view.new is None or int(status.get("updatedReplicas") or 0) != view.wanted:
-        return []
+    counts = ("replicas", "updatedReplicas", "availableReplicas")
+    return view.new is not None and all((status.get(each) or 0) == view.wanted for each in counts)
+
+
+def _clean_up(view: _View) -> list[Action]:
+    """Delete old revisions beyond the limit (cleanupDeployment)."""
     limit = view.deployment["spec"].get("revisionHistoryLimit")
     keep = 10 if limit is None else int(limit)
     idle = [rs for rs in view.old if not is_deleting(rs)]

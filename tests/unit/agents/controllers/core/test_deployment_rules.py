@@ -309,18 +309,19 @@ def deleted(owner: Object, *old: Object) -> list[str]:
 
 
 def test_the_lowest_revisions_beyond_the_limit_are_deleted_after_the_rollout() -> None:
-    done = {"updatedReplicas": 4}
+    done = {"replicas": 4, "updatedReplicas": 4, "availableReplicas": 4}
     old = replica_set(1, 0, created=-1), replica_set(2, 0), replica_set(3, 0, deleting=True)
     assert deleted(deployment(revisionHistoryLimit=1, status=done), *old) == ["r1"]
-    assert deleted(deployment(revisionHistoryLimit=1, status=done, paused=True), *old) == ["r1"]
+    assert deleted(deployment(revisionHistoryLimit=1, paused=True), *old) == ["r1"]
     assert deleted(deployment(revisionHistoryLimit=3, status=done), *old) == []
-    assert deleted(deployment(revisionHistoryLimit=1, status={"updatedReplicas": 3}), *old) == []
+    for unfinished in ({"updatedReplicas": 3}, {"availableReplicas": 3}, {"replicas": 5}):
+        assert deleted(deployment(revisionHistoryLimit=1, status=done | unfinished), *old) == []
     eleven = [replica_set(-number, 0) for number in range(11)]
     assert deleted(deployment(status=done), *eleven) == ["r-10"]
 
 
 def test_a_revision_is_kept_while_it_has_pods_or_an_outdated_status() -> None:
-    owner = deployment(revisionHistoryLimit=0, status={"updatedReplicas": 4})
+    owner = deployment(revisionHistoryLimit=0, paused=True)
     with_pods = replica_set(1, 0) | {"status": {"replicas": 1}}
     observed = replica_set(3, 0, generation=2) | {"status": {"observedGeneration": 2}}
     assert deleted(owner, with_pods, replica_set(2, 0, generation=1), observed) == ["r3"]
