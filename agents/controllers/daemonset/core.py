@@ -1,5 +1,9 @@
 """DaemonSet: one pod on each eligible node; a reconciler.
 
+A rolling update has two forms.  With ``maxUnavailable``, a node's old pod is deleted, and the new
+one is created once it is gone.  With ``maxSurge``, the new pod starts next to the old one, which is
+deleted when the new one is available.
+
 Source: k8s.io/kubernetes/pkg/controller/daemon (daemon_controller.go, update.go).
 """
 
@@ -12,8 +16,8 @@ from podwire.agents.controllers.shared.core.numbers import scaled_value
 from podwire.agents.controllers.shared.core.pods import (
     available_in_s,
     is_active,
+    is_finished,
     is_ready,
-    phase_of,
 )
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import pod_from_template, template_hash
@@ -55,6 +59,17 @@ class DaemonPlan(NamedTuple):
     """Those of ``delete`` that had failed: an event reports them."""
 
 
+class _NodePods(NamedTuple):
+    """A node on which daemon pods may stay, and those that do."""
+
+    name: str
+    may_start: bool
+    old: Object | None
+    new: Object | None
+    has_failed: bool
+    has_terminating: bool
+
+
 def daemon_tolerations(spec: Mapping[str, Any]) -> list[Object]:
     """Tolerations that all daemon pods get (AddOrUpdateDaemonPodTolerations)."""
     extra = [
@@ -67,7 +82,11 @@ def daemon_tolerations(spec: Mapping[str, Any]) -> list[Object]:
     ]
     if spec.get("hostNetwork"):
         extra.append({"key": NETWORK_UNAVAILABLE, "operator": "Exists", "effect": "NoSchedule"})
-    own = [dict(t) for t in spec.get("tolerations") or ()]
+    own = []
+    for toleration in spec.get("tolerations") or ():
+        # A template cannot limit the time for which these taints are tolerated.
+        unlimited = {key: value for key, value in toleration.items() if key != "tolerationSeconds"}
+        own.append(unlimited if unlimited in extra else dict(toleration))
     return own + [t for t in extra if t not in own]
 
 
@@ -119,72 +138,141 @@ def eligible(ds: Mapping[str, Any], node: Mapping[str, Any]) -> tuple[bool, bool
 def plan_daemons(
     ds: Object, nodes: Sequence[Object], pods: Sequence[Object], hash_: str, now: float
 ) -> DaemonPlan:
-    """Compare nodes and pods; a rolling update replaces old pods within maxUnavailable."""
+    """Compare nodes and pods, and take the next step of a rolling update."""
     by_node: dict[str, list[Object]] = {}
     for pod in pods:
         by_node.setdefault(target_node(pod), []).append(pod)
-    create: list[str] = []
+    rolling = _rolling_update(ds)
+    surges = rolling is not None and scaled_value(rolling.get("maxSurge"), 1, round_up=True) > 0
     delete: list[Object] = []
     failed: list[Object] = []
-    kept: dict[str, Object] = {}
-    wanted = 0
+    kept: list[_NodePods] = []
     for node in nodes:
         start, stay = eligible(ds, node)
-        wanted += start
-        here = [pod for pod in by_node.pop(name_of(node), []) if not is_deleting(pod)]
-        broken = [pod for pod in here if phase_of(pod) in ("Failed", "Succeeded")]
-        good = [pod for pod in here if is_active(pod)]
+        here = by_node.pop(name_of(node), [])
+        broken = [pod for pod in here if is_finished(pod) and not is_deleting(pod)]
+        active = sorted(filter(is_active, here), key=_seniority)
         failed += broken
         delete += broken
-        if not start and not stay:
-            delete += good
+        if not stay:
+            delete += active
             continue
-        good.sort(key=lambda p: (not p["spec"].get("nodeName"), created_at(p), name_of(p)))
-        delete += good[1:]
-        if good:
-            kept[name_of(node)] = good[0]
-        elif start and not broken and not _is_going(pods, name_of(node)):
-            create.append(name_of(node))
+        staying = active if surges else active[:1]
+        old = next((pod for pod in staying if not _is_updated(pod, hash_)), None)
+        new = next((pod for pod in staying if _is_updated(pod, hash_)), None)
+        delete += [pod for pod in active if pod is not old and pod is not new]
+        has_terminating = any(map(is_deleting, here))
+        kept.append(_NodePods(name_of(node), start, old, new, bool(broken), has_terminating))
     for left in by_node.values():
         # The pod garbage collector deletes the pods of a deleted node, after a delay.
         delete += [p for p in left if not is_deleting(p) and not p["spec"].get("nodeName")]
-    if not create:
-        delete += _outdated(ds, kept, wanted, hash_, now)
+
+    create = [node.name for node in kept if _lacks_pod(node, surges=surges)]
+    if rolling is not None and surges:
+        surge_on, replaced = _surge(ds, rolling, kept, now)
+        create += surge_on
+        delete += replaced
+    elif rolling is not None and not create:
+        delete += _outdated(ds, rolling, kept, now)
     return DaemonPlan(tuple(create), tuple(delete), tuple(failed))
 
 
-def _is_going(pods: Sequence[Object], node: str) -> bool:
-    """Whether a pod of the node is still being deleted, so that a new one must wait."""
-    return any(is_deleting(pod) and target_node(pod) == node for pod in pods)
+def _rolling_update(ds: Object) -> Mapping[str, Any] | None:
+    """Return the limits of a rolling update; None with the strategy OnDelete."""
+    strategy = ds["spec"].get("updateStrategy") or {}
+    if strategy.get("type", "RollingUpdate") != "RollingUpdate":
+        return None
+    return strategy.get("rollingUpdate") or {}
+
+
+def _seniority(pod: Object) -> tuple[bool, float, str]:
+    """Sort the pods of one node: scheduled ones first, then the oldest."""
+    return not pod["spec"].get("nodeName"), created_at(pod), name_of(pod)
+
+
+def _is_updated(pod: Object, hash_: str) -> bool:
+    return labels_of(pod).get(REVISION_HASH) == hash_
+
+
+def _is_available(ds: Object, pod: Object | None, now: float) -> bool:
+    min_ready_s = int(ds["spec"].get("minReadySeconds") or 0)
+    return pod is not None and available_in_s(pod, min_ready_s, now) == 0.0
+
+
+def _lacks_pod(node: _NodePods, *, surges: bool) -> bool:
+    """Check whether to create a node's only pod; without surge, its predecessor must be gone."""
+    if not node.may_start or node.old or node.new or node.has_failed:
+        return False
+    return surges or not node.has_terminating
 
 
 def _outdated(
-    ds: Object, kept: Mapping[str, Object], wanted: int, hash_: str, now: float
+    ds: Object, rolling: Mapping[str, Any], nodes: Sequence[_NodePods], now: float
 ) -> list[Object]:
-    strategy = ds["spec"].get("updateStrategy") or {}
-    if strategy.get("type", "RollingUpdate") != "RollingUpdate":
-        return []
-    value = (strategy.get("rollingUpdate") or {}).get("maxUnavailable", 1)
-    budget = max(1, scaled_value(value, wanted, round_up=True))
-    min_ready = int(ds["spec"].get("minReadySeconds") or 0)
-    unavailable = [p for p in kept.values() if available_in_s(p, min_ready, now) != 0.0]
-    old = [p for p in kept.values() if labels_of(p).get(REVISION_HASH) != hash_]
-    broken = [p for p in old if p in unavailable]
-    spare = max(0, budget - len(unavailable) - (wanted - len(kept)))
-    return broken + [p for p in old if p not in unavailable][:spare]
+    """Return the old pods that are unavailable, and the others as far as maxUnavailable allows."""
+    wanted = sum(node.may_start for node in nodes)
+    spare = max(1, scaled_value(rolling.get("maxUnavailable", 1), wanted, round_up=True))
+    unavailable: list[Object] = []
+    available: list[Object] = []
+    for node in nodes:
+        pod = node.old or node.new
+        if pod is None and not node.may_start:
+            continue
+        is_available = _is_available(ds, pod, now)
+        if not is_available:
+            spare -= 1
+        if node.old is not None:
+            (available if is_available else unavailable).append(node.old)
+    return unavailable + available[: max(0, spare)]
+
+
+def _surge(
+    ds: Object, rolling: Mapping[str, Any], nodes: Sequence[_NodePods], now: float
+) -> tuple[list[str], list[Object]]:
+    """Return the nodes that get a new pod next to their old one, and the old pods to delete."""
+    wanted = sum(node.may_start for node in nodes)
+    spare = scaled_value(rolling.get("maxSurge"), wanted, round_up=True)
+    urgent: list[str] = []
+    waiting: list[str] = []
+    replaced: list[Object] = []
+    # Available old pods on nodes where no new pod may start.
+    stranded: list[Object] = []
+    for node in nodes:
+        if node.old is None:
+            continue
+        if node.new is not None:
+            if _is_available(ds, node.new, now) or not is_ready(node.old):
+                replaced.append(node.old)
+            else:
+                spare -= 1
+        elif node.has_failed:
+            spare -= 1
+        elif not node.may_start:
+            (stranded if _is_available(ds, node.old, now) else replaced).append(node.old)
+        elif _is_available(ds, node.old, now):
+            waiting.append(node.name)
+        else:
+            # Nothing serves on this node, so maxSurge does not limit its replacement.
+            urgent.append(node.name)
+    available = sum(_is_available(ds, node.old or node.new, now) for node in nodes)
+    replaced += stranded[: max(0, available - wanted)]
+    return urgent + waiting[: max(0, spare)], replaced
 
 
 def daemonset_status(
     ds: Object, nodes: Sequence[Object], pods: Sequence[Object], hash_: str, now: float
 ) -> tuple[Object, float | None]:
-    """The status, and when minReadySeconds will change it."""
+    """Return the status, and when minReadySeconds will make another pod available.
+
+    A node is represented by its oldest pod, even if that is terminating, so that a rollout is
+    complete only when the old pods are gone.
+    """
     by_node: dict[str, Object] = {}
-    for pod in sorted(pods, key=created_at, reverse=True):
-        if is_active(pod):
-            by_node[target_node(pod)] = pod
+    for pod in sorted(pods, key=_seniority):
+        if not is_finished(pod):
+            by_node.setdefault(target_node(pod), pod)
     min_ready = int(ds["spec"].get("minReadySeconds") or 0)
     desired = current = misscheduled = ready = updated = available = 0
-    waits: list[float | None] = []
     for node in nodes:
         start, _ = eligible(ds, node)
         pod_here = by_node.get(name_of(node))
@@ -196,10 +284,8 @@ def daemonset_status(
             continue
         current += 1
         ready += is_ready(pod_here)
-        wait = available_in_s(pod_here, min_ready, now)
-        available += wait == 0.0
-        waits.append(wait or None)
-        updated += labels_of(pod_here).get(REVISION_HASH) == hash_
+        available += _is_available(ds, pod_here, now)
+        updated += _is_updated(pod_here, hash_)
     status: Object = {
         "currentNumberScheduled": current,
         "numberMisscheduled": misscheduled,
@@ -212,6 +298,7 @@ def daemonset_status(
         "numberAvailable": available,
         "numberUnavailable": desired - available,
     }
+    waits = [available_in_s(pod, min_ready, now) or None for pod in pods]
     return status | {k: v for k, v in counts.items() if v}, soonest(*waits)
 
 

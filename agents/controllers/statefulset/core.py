@@ -15,8 +15,8 @@ from podwire.agents.controllers.shared.core.pods import available_in_s, is_finis
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import template_hash
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, labels_of, owner_reference
-from podwire.emulator.kube.client.resource import STATEFULSETS
+from podwire.emulator.kube.client.meta import is_deleting, labels_of, owner_reference, uid_of
+from podwire.emulator.kube.client.resource import PODS, STATEFULSETS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -179,6 +179,24 @@ def make_claims(owner: Object, ordinal: int) -> list[Object]:
             }
         )
     return made
+
+
+def claim_owners(owner: Object, pod: Object, claim: Object) -> list[Object]:
+    """Return the ownerReferences that the retention policy wants for a claim of a pod.
+
+    The garbage collector deletes the claim with its owner: with the pod if that is being scaled
+    away, else with the set.  A claim that something else controls gets neither as an owner.
+    """
+    references = claim["metadata"].get("ownerReferences") or ()
+    others = [each for each in references if each.get("uid") not in (uid_of(owner), uid_of(pod))]
+    if any(each.get("controller") for each in others):
+        return others
+    is_surplus = ordinal_of(owner, pod) not in wanted_ordinals(owner)
+    if is_surplus and retention_of(owner, "whenScaled") == "Delete":
+        return [*others, owner_reference(pod, PODS)]
+    if retention_of(owner, "whenDeleted") == "Delete":
+        return [*others, owner_reference(owner, STATEFULSETS)]
+    return others
 
 
 def retention_of(owner: Mapping[str, Any], when: str) -> str:

@@ -12,16 +12,17 @@ from podwire.agents.controllers.shared.core.claims import (
     owned_by,
     selector_of,
 )
+from podwire.agents.controllers.shared.core.pods import phase_of
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import OwnedPods
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.statefulset.core import (
+    claim_owners,
     make_claims,
     make_pod,
     ordinal_of,
     partition_of,
     plan_pods,
-    retention_of,
     revision_name,
     set_status,
     update_hash,
@@ -33,7 +34,6 @@ from podwire.emulator.kube.client.meta import (
     is_deleting,
     labels_of,
     object_reference,
-    owner_reference,
 )
 from podwire.emulator.kube.client.resource import (
     CONTROLLERREVISIONS,
@@ -82,6 +82,9 @@ class StatefulSetLoop:
             hashes = [name.removeprefix(prefix) for name in (*used, known)]
             for action in revision_actions(owner, STATEFULSETS, revisions, hashes, hash_):
                 await context.do(action)
+            if owner["spec"].get("volumeClaimTemplates"):
+                for pod in pods:
+                    await self._sync_claims(owner, pod)
             plan = plan_pods(owner, pods, revision, now)
             again_s = plan.again_s
             for pod in plan.delete:
@@ -108,13 +111,31 @@ class StatefulSetLoop:
             if old is not None:
                 template, revision = old["data"]["spec"]["template"], current
         pod = make_pod(owner, ordinal, template, revision)
-        where = f"Pod {name_of(pod)} in StatefulSet {name_of(owner)}"
         for claim in make_claims(owner, ordinal):
-            if self._claims.lister.get(namespace_of(claim), name_of(claim)) is not None:
+            if self._claims.lister.get(namespace_of(claim), name_of(claim)) is None:
+                await self._create_claim(owner, pod, claim)
+        what = f"create Pod {name_of(pod)} in StatefulSet {name_of(owner)}"
+        await self._make(owner, Create(PODS, pod), what, "successful")
+
+    async def _create_claim(self, owner: Object, pod: Object, claim: Object) -> None:
+        what = f"create Claim {name_of(claim)} Pod {name_of(pod)} in StatefulSet {name_of(owner)}"
+        await self._make(owner, Create(PERSISTENTVOLUMECLAIMS, claim), what, "success")
+
+    async def _sync_claims(self, owner: Object, pod: Object) -> None:
+        """Apply the retention policy to a pod's claims, and recreate those that it waits for."""
+        ordinal = ordinal_of(owner, pod)
+        assert ordinal is not None
+        waits = ordinal in wanted_ordinals(owner) and phase_of(pod) == "Pending"
+        for wanted in make_claims(owner, ordinal):
+            claim = self._claims.lister.get(namespace_of(wanted), name_of(wanted))
+            if claim is None:
+                if waits and not is_deleting(pod):
+                    await self._create_claim(owner, pod, wanted)
                 continue
-            what = f"create Claim {name_of(claim)} {where}"
-            await self._make(owner, Create(PERSISTENTVOLUMECLAIMS, claim), what, "success")
-        await self._make(owner, Create(PODS, pod), f"create {where}", "successful")
+            references = claim_owners(owner, pod, claim)
+            if references != (claim["metadata"].get("ownerReferences") or []):
+                body = {"metadata": {"ownerReferences": references or None}}
+                await self._context.do(Patch.of(PERSISTENTVOLUMECLAIMS, claim, body))
 
     async def _make(self, owner: Object, create: Create, what: str, done: str) -> None:
         try:
@@ -127,22 +148,9 @@ class StatefulSetLoop:
         self._record_event(owner, "Normal", "SuccessfulCreate", f"{what} {done}")
 
     async def _delete(self, owner: Object, pod: Object) -> None:
-        ordinal = ordinal_of(owner, pod)
-        assert ordinal is not None
-        if ordinal not in wanted_ordinals(owner) and retention_of(owner, "whenScaled") == "Delete":
-            for claim in make_claims(owner, ordinal):
-                await self._leave_to(pod, name_of(claim))
         await self._context.do(Delete.of(PODS, pod))
         text = f"delete Pod {name_of(pod)} in StatefulSet {name_of(owner)} successful"
         self._record_event(owner, "Normal", "SuccessfulDelete", text)
-
-    async def _leave_to(self, pod: Object, claim: str) -> None:
-        """Have a claim deleted with its pod."""
-        namespace = namespace_of(pod)
-        if self._claims.lister.get(namespace, claim) is not None:
-            reference = {**owner_reference(pod, PODS), "controller": False}
-            body = {"metadata": {"ownerReferences": [reference]}}
-            await self._context.do(Patch(PERSISTENTVOLUMECLAIMS, namespace, claim, body))
 
     def _record_event(self, owner: Object, type_: str, reason: str, text: str) -> None:
         self._context.emit(Emit(object_reference(owner, STATEFULSETS), type_, reason, text))

@@ -100,10 +100,7 @@ _STATEFUL_STATUS: Final = {
 }
 STATEFUL_SET: Final = _kind(_STATEFUL, _STATEFUL_SPEC, _STATEFUL_STATUS)
 
-_DAEMON_UPDATE: Final = {
-    **used_by(_DAEMON, "maxUnavailable"),
-    "maxSurge": NotEmulated("an old pod is deleted first", by_control_plane=True),
-}
+_DAEMON_UPDATE: Final = used_by(_DAEMON, "maxSurge maxUnavailable")
 _DAEMON_SPEC: Final = {
     **used_by(_SHARED, "revisionHistoryLimit", selector=LABEL_SELECTOR),
     **used_by(_DAEMON, "minReadySeconds", template=POD_TEMPLATE),

@@ -110,6 +110,89 @@ def test_a_daemon_update_replaces_unavailable_pods_and_others_within_the_budget(
     assert replaced(daemon("a"), updateStrategy={"type": "OnDelete"}) == []
 
 
+def surge_step(*pods: Object, most: object = 1, tainted: str = "", **spec: Any) -> tuple[str, str]:
+    """Return the nodes to create on and the pods to delete, each joined by spaces."""
+    owner = workload(updateStrategy={"rollingUpdate": {"maxSurge": most, "maxUnavailable": 0}})
+    owner["spec"] |= spec
+    nodes = [node(name, "NoSchedule" if name in tainted else "") for name in "abc"]
+    create, delete, _ = daemon_step(owner, nodes, *pods)
+    return " ".join(create), " ".join(delete)
+
+
+def test_a_surge_starts_new_pods_next_to_old_ones_within_its_limit() -> None:
+    a, b, c = (daemon(name, OLD) for name in "abc")
+    assert surge_step(a, b, c) == ("a", "")
+    assert surge_step(a, b, c, most="34%") == ("a b", "")
+    assert surge_step(a, b, c, most="0%") == ("", "a")
+    starting = daemon("a-new", ready=False, created=-1)
+    assert surge_step(a, starting, b, c) == ("", "")
+    assert surge_step(a, starting, b, c, most=2) == ("b", "")
+    assert surge_step(a, daemon("a-new", phase="Failed"), b, c) == ("", "a-new")
+    # Nodes without an available pod get a new one regardless of the limit.
+    assert surge_step(a, starting, daemon("b", OLD, ready=False), c) == ("b", "")
+    assert surge_step(a, starting, daemon("b", OLD, deleting=True), c) == ("b", "")
+
+
+def test_a_surge_deletes_an_old_pod_once_its_successor_is_available_or_it_is_not_ready() -> None:
+    a, b, c = (daemon(name, OLD) for name in "abc")
+    new = daemon("a-new", since=-5, created=-9)
+    assert surge_step(a, new, b, c) == ("b", "a")
+    assert surge_step(a, new, b, c, minReadySeconds=6) == ("", "")
+    unready = daemon("a", OLD, ready=False)
+    assert surge_step(unready, new, b, c, minReadySeconds=6) == ("b", "a")
+    # A new pod that cannot be scheduled, as with a hostPort, stalls the rollout.
+    pending = daemon("a-new", phase="Pending", node="", spec=meant_for("a"))
+    assert surge_step(a, pending, b, c) == ("", "")
+    # When the template changes again, the oldest pod stays.
+    assert surge_step(a, daemon("a-stuck", OLD, ready=False, created=-1), b, c) == ("a", "a-stuck")
+
+
+def test_a_surge_keeps_an_old_pod_on_a_tainted_node_until_enough_others_are_available() -> None:
+    assert surge_step(daemon("a", OLD), daemon("b"), daemon("c"), tainted="a") == ("", "a")
+    starting = daemon("c", ready=False)
+    assert surge_step(daemon("a", OLD), daemon("b"), starting, tainted="a") == ("", "")
+    assert surge_step(daemon("a", OLD, ready=False), daemon("b"), starting, tainted="a") == (
+        "",
+        "a",
+    )
+
+
+def test_a_daemon_set_counts_as_updated_when_the_old_pods_are_gone() -> None:
+    pods = [daemon("a", OLD, deleting=True), daemon("a-new", since=-4, created=-9)]
+    owner = workload(minReadySeconds=10)
+    status, again_s = daemonset.daemonset_status(owner, [node("a")], pods, "new", NOW)
+    assert (status.get("updatedNumberScheduled"), status["numberAvailable"], again_s) == (
+        None,
+        1,
+        6,
+    )
+
+
+def test_a_template_cannot_limit_how_long_a_daemon_pod_tolerates_an_unready_node() -> None:
+    unlimited = {"key": NOT_READY, "operator": "Exists", "effect": "NoExecute"}
+    own = unlimited | {"key": "edge", "tolerationSeconds": 5}
+    found = daemonset.daemon_tolerations(
+        {"tolerations": [unlimited | {"tolerationSeconds": 5}, own]}
+    )
+    assert (found[:2], len(found)) == ([unlimited, own], 7)
+
+
+def test_the_retention_policy_decides_who_owns_a_claim() -> None:
+    def owners(ordinal: int, *references: Object, **policy: str) -> list[str]:
+        owner = workload(replicas=1, persistentVolumeClaimRetentionPolicy=policy)
+        claim = obj("data", ownerReferences=references)
+        found = statefulset.claim_owners(owner, pod(f"web-{ordinal}"), claim)
+        return [each["name"] for each in found]
+
+    both = {"whenDeleted": "Delete", "whenScaled": "Delete"}
+    by_set, by_pod = controller_reference("web"), controller_reference("web-0")
+    assert owners(0, by_set) == owners(0, by_pod, whenScaled="Delete") == []
+    assert owners(0, **both) == owners(1, whenDeleted="Delete") == ["web"]
+    assert owners(1, by_set, **both) == ["web-1"]
+    assert owners(0, controller_reference("operator"), **both) == ["operator"]
+    assert owners(0, {"name": "backup", "uid": "b"}, **both) == ["backup", "web"]
+
+
 def test_the_status_of_a_daemon_set_counts_the_oldest_active_pod_of_each_node() -> None:
     nodes = [node("a"), node("b", "NoSchedule"), node("c"), node("d"), node("e")]
     pods = [
