@@ -10,7 +10,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import dig
-from podwire.emulator.kube.apimachinery.policy.quota import amounts_of_pod
+from podwire.emulator.kube.apimachinery.policy.quota import charged_amounts
 from podwire.emulator.kube.apimachinery.quantity import parse
 from podwire.emulator.kube.client.placement import matches_node_affinity
 
@@ -70,7 +70,7 @@ def _shortage(spec: Spec, node: Mapping[str, Any], others: Iterable[Spec]) -> Re
 
 
 def _requests(spec: Spec) -> dict[str, int]:
-    return _as_integers(amounts_of_pod(dict(spec), "requests"))
+    return _as_integers(charged_amounts(dict(spec), "requests"))
 
 
 def _as_integers(quantities: Mapping[str, Any]) -> dict[str, int]:

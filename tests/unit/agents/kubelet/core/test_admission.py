@@ -50,7 +50,9 @@ def test_a_critical_pod_runs_on_a_full_node() -> None:
     assert reason(requesting(cpu="1") | {"priority": 1_999_999_999}, full) == "OutOfcpu"
 
 
-def test_sidecars_count() -> None:
+def test_sidecars_overhead_and_the_pods_own_requests_count() -> None:
+    assert reason(requesting(cpu="3") | {"overhead": {"cpu": "2"}}) == "OutOfcpu"
+    assert reason(requesting(cpu="1") | {"resources": {"requests": {"cpu": "5"}}}) == "OutOfcpu"
     helper = sidecar(resources={"requests": {"cpu": "2"}})
     assert reason(requesting(cpu="3") | {"initContainers": [helper]}) == "OutOfcpu"
 
