@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 MAX_GAPS: Final = 32
 # The values that equal an absent field; 0 equals False.  An empty structure is set, as in
 # ``nodes: {}``.
-_UNSET: Final[tuple[object, ...]] = (None, False, "", [], "0%")
+_UNSET: Final[tuple[object, ...]] = (None, False, "", [])
 
 
 class Gap(NamedTuple):

@@ -78,7 +78,10 @@ _CLAIM_TEMPLATE: Final = {
 }
 _STATEFUL_UPDATE: Final = {
     **used_by(_STATEFUL, "partition"),
-    "maxUnavailable": NotEmulated("pods are updated one at a time", by_control_plane=True),
+    "maxUnavailable": NotEmulated(
+        "pods are updated one at a time, as in Kubernetes 1.34 without its feature gate",
+        by_control_plane=True,
+    ),
 }
 _STATEFUL_SPEC: Final = {
     **used_by(_SHARED, "revisionHistoryLimit", selector=LABEL_SELECTOR),
