@@ -12,7 +12,7 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
-  gate-checks gate-unit gate-clusters \
+  gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
   conformance upstream clients \
@@ -54,6 +54,8 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 # The gate: five minutes on two cores.  Tiers are paths, so a worker imports only the tests of its tier.
 GATE_CHECKS = lint python-types contracts docs
 GATE_UNIT = tests/unit tests/property
+# About half of their running time.
+GATE_UNIT_FIRST = tests/unit/agents tests/unit/userland
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
 GATE_CLUSTERS = \
@@ -79,8 +81,16 @@ test: setup
 gate-checks:
 	@nice -n 5 $(STEPS) --jobs 1 $(GATE_CHECKS)
 
-gate-unit: $(VENV)/host-programs
-	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_UNIT)
+# Each half gets half of the CPUs, so two CPUs need no xdist.  With so many short tests, its reports
+# and the collection of all tests by each worker take a tenth of the time.
+gate-unit: gate-unit-first gate-unit-second
+
+gate-unit-first: UNIT_PATHS = $(GATE_UNIT_FIRST)
+gate-unit-second: UNIT_PATHS = $(addprefix --ignore=,$(GATE_UNIT_FIRST)) $(GATE_UNIT)
+gate-unit-first gate-unit-second: $(VENV)/host-programs
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(UNIT_PATHS) \
+	  -p tests.support.early_exit --unfinished-file=$(VENV)/$@.unfinished
+	@[ ! -e $(VENV)/$@.unfinished ] || { echo "$@: pytest exited during a test" >&2; exit 1; }
 
 gate-clusters: $(VENV)/host-programs
 	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_CLUSTERS)

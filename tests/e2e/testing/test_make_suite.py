@@ -59,6 +59,7 @@ def make(
         (directory / name).touch()
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
     settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]
+    settings.append(f"GATE_UNIT_FIRST={GATE_FILES[0]}")
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
     env |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
@@ -96,6 +97,12 @@ def test_a_failed_test_fails_the_target(tmp_path: Path, target: str, file: str, 
     code, out = make(tmp_path, {file: test}, target)
     assert code != 0
     assert f"FAILED {file}::" in out, out
+
+
+def test_a_test_that_exits_successfully_fails_the_gate(tmp_path: Path) -> None:
+    code, out = make(tmp_path, {GATE_FILES[0]: "def test_exits(): os._exit(0)"}, "gate-unit")
+    assert code != 0
+    assert "gate-unit-first: pytest exited during a test" in out, out
 
 
 def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path) -> None:
