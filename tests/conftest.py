@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import logging
 import os
@@ -110,6 +111,20 @@ def pytest_collection() -> Iterator[None]:
         # With Python's 700, the collector takes a tenth of a simulation's time.
         gc.set_threshold(20_000)
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
+    """Let one worker at a time import a file, so that the others find its bytecode.
+
+    All workers collect the same files concurrently.  In a fresh clone, each of them would rewrite
+    and compile nearly every file, which takes twice as long as the rest of the collection.
+    """
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.fixture(autouse=True, scope="module")
