@@ -28,6 +28,8 @@ SETTINGS = {
     *("sys.stdout", "sys.stderr", "sys.pycache_prefix", "sys.dont_write_bytecode"),
     *("tempfile.tempdir", "logging.lastResort"),
 }
+# Only these calls and the target of a comprehension can write an attribute within an expression.
+PATCH_IN_A_VALUE = re.compile(r"setattr|delattr|for [\w, ()*]*\w\.\w[\w., ()*]* in\b")
 
 # The code that handles the objects of a user's libraries.
 TEST_API = (
@@ -43,9 +45,21 @@ OPEN_ATTRIBUTES = {
 }
 
 
-def patches(tree: ast.AST) -> Iterator[str]:
+def outside_of_values(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yield the statements, imported names and assignment targets: a quarter of all nodes."""
+    pending = [tree]
+    while pending:
+        node = pending.pop()
+        yield node
+        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
+        if is_target or not isinstance(node, ast.expr):
+            pending += ast.iter_child_nodes(node)
+
+
+def patches(text: str) -> Iterator[str]:
     """Yield the attributes of imported names that are assigned or deleted."""
-    nodes = list(ast.walk(tree))
+    walk = ast.walk if PATCH_IN_A_VALUE.search(text) else outside_of_values
+    nodes = list(walk(ast.parse(text)))
     aliases = (node for node in nodes if isinstance(node, ast.alias))
     imported = {(alias.asname or alias.name).partition(".")[0] for alias in aliases}
     for node in nodes:
@@ -123,7 +137,10 @@ def parse_all(*tops: str) -> dict[str, ast.AST]:
 
 def test_the_checks_find_violations() -> None:
     code = "import a.b\nfrom c import D\na.b.x = own.y = 1\ndel D.z\nsetattr(a, 'w', 1)"
-    assert sorted(patches(ast.parse(code))) == ["D.z", "a", "a.b.x"]
+    assert sorted(patches(code)) == ["D.z", "a", "a.b.x"]
+    code = "def f():\n  import a\n  with g() as (a.x, *a.y): a.z += a.read"
+    assert sorted(patches(code)) == ["a.x", "a.y", "a.z"]
+    assert list(patches("import a\nprint([0 for n, a.x in pairs])")) == ["a.x"]
     code = "class R(web.Response): request._version"
     assert list(private_uses(ast.parse(code))) == ["web.Response", "request._version"]
     code = "class A:\n  own: int\nx.own = x.known = loop._ready = thread.run = 1\nsetattr(x, y, 1)"
@@ -158,11 +175,10 @@ def test_the_source_has_no_violations() -> None:
         each for top in ("emulator", "agents", "etcd") for each in (ROOT / top).rglob("*.py")
     ):
         name, text = str(path.relative_to(ROOT)), path.read_text()
-        tree = ast.parse(text)
         if not name.startswith(FENCED):
-            found += [(name, each) for each in patches(tree)]
+            found += [(name, each) for each in patches(text)]
         if name not in ADAPTER and "aiohttp" in text:
-            found += [(name, each) for each in private_uses(tree)]
+            found += [(name, each) for each in private_uses(ast.parse(text))]
     assert not found
 
 

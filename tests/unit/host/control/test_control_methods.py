@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import json
 import logging
@@ -55,15 +56,25 @@ def calls_in(tree: ast.AST) -> Iterator[tuple[str, ast.Call]]:
             yield ast.unparse(node.func).rpartition(".")[2], node
 
 
-def handlers_of(method: StrEnum) -> list[tuple[Path, str]]:
-    """Return the file and function name of each entry for a method in a handler table."""
+@functools.cache
+def dict_entries() -> list[tuple[Path, str, ast.expr]]:
+    """Return the file, the key's code and the value of each entry of a dictionary display."""
     return [
-        (path, ast.unparse(value).rpartition(".")[2])
+        (path, ast.unparse(key), value)
         for path, tree in TREES.items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Dict)
         for key, value in zip(node.keys, node.values, strict=True)
-        if key is not None and ast.unparse(key) == f"{type(method).__name__}.{method.name}"
+        if key is not None
+    ]
+
+
+def handlers_of(method: StrEnum) -> list[tuple[Path, str]]:
+    """Return the file and function name of each entry for a method in a handler table."""
+    return [
+        (path, ast.unparse(value).rpartition(".")[2])
+        for path, key, value in dict_entries()
+        if key == f"{type(method).__name__}.{method.name}"
     ]
 
 
