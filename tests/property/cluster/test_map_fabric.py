@@ -18,6 +18,7 @@ from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Snapshot, View, key
+from tests.support.effort import examples
 from tests.support.map_geometry import problems
 
 ALL = View(layers=frozenset(LAYERS))
@@ -89,7 +90,7 @@ def shapes(draw: st.DrawFn) -> dict[str, Any]:
     return {"nodes": nodes, "clients": clients, "routers": routers, "links": links}
 
 
-@settings(max_examples=12)
+@settings(max_examples=examples(20))
 @example({"racks": 2, "nodes": 300, "clients": 20}, 1)
 @example(CHAIN, 0)
 @given(racks() | shapes(), st.integers(0, 999))

@@ -19,6 +19,7 @@ from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
+from tests.support.effort import examples
 from tests.support.map_geometry import problems
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def finding(kind: str, subject: Subject, node: str = "", peer: str = "") -> Find
     return Finding(kind, Depth.LINK, "A cause.", "A remedy.", subject, node=node, peer=peer)
 
 
-@settings(max_examples=15, deadline=None)
+@settings(max_examples=examples(24))
 @example(300, 60, 12, 0, 3, 7)
 @example(0, 1, 0, 0, 1, 0)
 @given(
@@ -135,7 +136,7 @@ def test_everything_has_a_place_and_nothing_overlaps(
 NAMES = st.text("abmw-01", min_size=1, max_size=40)
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(32))
 @given(
     st.integers(2, 12) | st.integers(2, 40) | st.integers(41, 120),
     st.integers(0, 30),

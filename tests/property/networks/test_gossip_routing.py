@@ -34,6 +34,7 @@ def assert_passes(seed: int, nodes: int, family: str, theme: str) -> None:
     assert not result.failures, describe(result, options, with_log=True)
 
 
+@pytest.mark.thorough("*-star", "*-tree", "*-bridge", "*-single-link")
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "family"), list(enumerate(FAMILIES)))
 def test_each_family_of_graphs_recovers_from_cuts(seed: int, family: str) -> None:

@@ -13,6 +13,7 @@ from podwire.agents.controllers.clusterdns.core import COREFILE
 from podwire.emulator.userland.dns.core.corefile import ServerBlock, parse_corefile
 from podwire.emulator.userland.dns.core.review import Replica, review
 from podwire.emulator.userland.dns.core.server import Environment
+from tests.support.effort import examples
 from tests.support.net.dns_server import NameServer
 
 if TYPE_CHECKING:
@@ -160,7 +161,7 @@ def reviewed(text: str, live: NameServer | None = None, loaded: str = "") -> Dns
     return review(replica, request, 53, {"health": 8080, "ready": 8181})
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(60))
 @given(st.lists(st.sampled_from(CUSTOMIZATIONS), unique=True), st.sampled_from(MISTAKES))
 def test_a_mistake_is_named_and_repaired_without_losing_a_customization(
     customizations: list[tuple[str, str]], mistake: tuple[tuple[str, str], str]

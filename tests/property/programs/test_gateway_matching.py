@@ -13,6 +13,7 @@ from podwire.emulator.kube.gateway.filters import apply_filters
 from podwire.emulator.kube.gateway.kinds import ROUTES
 from podwire.emulator.kube.gateway.matching import Match, Matcher, Request, Unmatched
 from podwire.emulator.kube.gateway.references import GatewaySnapshot
+from tests.support.effort import examples
 from tests.support.gateways import Object, filter_of, gateway, listener, route, rule
 
 # The patterns that cover each host, the most specific first.
@@ -73,7 +74,7 @@ def has_path(each: Candidate, path: str) -> bool:
     return each.path == path if each.is_exact else segments(path)[: len(prefix)] == prefix
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(60))
 @given(st.lists(CANDIDATES, min_size=12, max_size=30), st.sampled_from([*HOSTS]), NAMES)
 def test_rules_rank_as_the_specification_orders(
     candidates: list[Candidate], host: str, absent: set[str]
