@@ -130,7 +130,7 @@ test-compose: setup
 
 # The pytest plugin with the oldest Python and the lowest declared versions of the dependencies.
 test-lowest: setup
-	PATH="$(abspath $(BIN)):$$PATH" tests/lowest/run
+	PATH="$(abspath $(BIN)):$$PATH" HYPOTHESIS_PROFILE=$(HYPOTHESIS_PROFILE) tests/lowest/run
 
 # Virtual time on macOS.  On Linux, tests/support/macos imitates it.
 MACOS_PATHS = tests/sim tests/unit/base/test_linux.py tests/unit/net/stack tests/unit/userland \
