@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import random
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
@@ -49,6 +49,37 @@ for token in $T ${T}A $(echo $T | sed 's/[.]e/.f/'); do
     http://10.3.0.1:443/api/v1/namespaces/default/pods/tools
 done"""
 
+SLOW_PATTERN = f"echo {'a' * 40} | grep -E '(a*)*b'"
+TEXTS = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
+# The lesson that every run compares.
+LESSON = "gossip"
+
+
+class Results(NamedTuple):
+    """What the scenarios returned under Pyodide."""
+
+    lesson: list[str]
+    commands: list[str]
+    encryption: list[str]
+    regexps: list[Any]
+
+
+def go_patterns() -> list[str]:
+    atoms = (
+        r"a b é . \. \d \pL \w [a-c] [^a] [[:alpha:]] (a|b) (?P<n>b) (c)? (?i:A) ^ $ \z \b \Q.\E"
+    )
+    rng = random.Random(0)
+    patterns = [
+        "".join(
+            atom + rng.choice(["", "", "*", "+", "?", "*?", "{1,2}"])
+            for atom in rng.sample(atoms.split(), rng.randint(1, 4))
+        )
+        for _ in range(300)
+    ]
+    patterns += ["(a", "a)", "[a", "a**", "*", "(?=a)", r"(a)\1", "a{1001}", "[b-a]", "\\", r"\C"]
+    patterns += ["(a*)*b", r"(?:\pL{1000}){1000}"]
+    return patterns
+
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -57,6 +88,20 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     write_runtime(directory, reports.append)
     assert not [each for each in reports if "cannot" in each]
     return directory
+
+
+@pytest.fixture(scope="module")
+def results(site: Path) -> Results:
+    """Run the scenarios in one process, because starting it and importing take half of the time."""
+    weave = json.dumps({"nodes": 2, "network": "weave", "rbac": True})
+    returned = in_pyodide(
+        site,
+        ["lesson_transcript", LESSON],
+        ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, SLOW_PATTERN]],
+        ["encryption"],
+        ["regexps", go_patterns(), TEXTS],
+    )
+    return Results(*returned)
 
 
 def test_the_runtime_is_small_and_has_the_licenses(site: Path) -> None:
@@ -82,9 +127,9 @@ def plain_http(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("plain_http")
-@pytest.mark.parametrize("name", catalog.NAMES if COMPARES_ALL else ["gossip"])
-def test_a_lesson_prints_the_same_as_on_linux(site: Path, name: str) -> None:
-    (outputs,) = in_pyodide(site, ["lesson_transcript", name])
+@pytest.mark.parametrize("name", catalog.NAMES if COMPARES_ALL else [LESSON])
+def test_a_lesson_prints_the_same_as_on_linux(site: Path, results: Results, name: str) -> None:
+    outputs = results.lesson if name == LESSON else in_pyodide(site, ["lesson_transcript", name])[0]
     assert outputs == scenarios.lesson_transcript(name)
     assert outputs[-1] == "solved"
 
@@ -97,39 +142,19 @@ def test_errors_are_the_same_as_on_linux(site: Path) -> None:
     assert "Connection refused" in outputs[1]
 
 
-def test_what_the_browser_lacks_is_named_and_the_rest_works(site: Path) -> None:
-    slow_pattern = f"echo {'a' * 40} | grep -E '(a*)*b'"
-    weave = json.dumps({"nodes": 2, "network": "weave", "rbac": True})
-    (*failures, tokens, grep), encrypted = in_pyodide(
-        site,
-        ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, slow_pattern]],
-        ["encryption"],
-    )
+def test_what_the_browser_lacks_is_named_and_the_rest_works(results: Results) -> None:
+    *failures, tokens, grep = results.commands
     for output in failures:
         assert NO_TLS.lower() in output.lower()
         assert not output.endswith("[0]")
     assert tokens.endswith("403 401 401 [0]")
     assert "it requires too much backtracking" in grep
-    assert encrypted == [
+    assert results.encryption == [
         f"{x} is not available in the browser" for x in ("cryptography", "encryption")
     ]
 
 
-def test_go_regular_expressions_match_as_on_linux(site: Path) -> None:
-    atoms = (
-        r"a b é . \. \d \pL \w [a-c] [^a] [[:alpha:]] (a|b) (?P<n>b) (c)? (?i:A) ^ $ \z \b \Q.\E"
-    )
-    rng = random.Random(0)
-    patterns = [
-        "".join(
-            atom + rng.choice(["", "", "*", "+", "?", "*?", "{1,2}"])
-            for atom in rng.sample(atoms.split(), rng.randint(1, 4))
-        )
-        for _ in range(300)
-    ]
-    patterns += ["(a", "a)", "[a", "a**", "*", "(?=a)", r"(a)\1", "a{1001}", "[b-a]", "\\", r"\C"]
-    patterns += ["(a*)*b", r"(?:\pL{1000}){1000}"]
-    texts = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
-    (results,) = in_pyodide(site, ["regexps", patterns, texts])
-    expected = scenarios.regexps(patterns, texts)
-    assert [pair for pair in zip(results, expected, strict=True) if pair[0] != pair[1]] == []
+def test_go_regular_expressions_match_as_on_linux(results: Results) -> None:
+    expected = scenarios.regexps(go_patterns(), TEXTS)
+    pairs = zip(results.regexps, expected, strict=True)
+    assert [pair for pair in pairs if pair[0] != pair[1]] == []
