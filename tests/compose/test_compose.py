@@ -166,6 +166,7 @@ def test_the_map_cuts_probes_and_heals(project: Project) -> None:
     wait_until("the probe is delivered", is_delivered)
 
 
+@pytest.mark.thorough("impair", "hang")
 @pytest.mark.usefixtures("healed")
 @pytest.mark.parametrize(
     ("fault", "cause", "remedy"),
@@ -255,6 +256,7 @@ def test_the_readme_commands_start_weave(clone: Path) -> None:
         check_readme_commands(started, "weave")
 
 
+@pytest.mark.thorough
 def test_the_readme_commands_start_gossip_which_relays_along_a_line(clone: Path) -> None:
     with Project(clone, "gossip", PODWIRE_NETWORK="gossip", **SECOND).started() as started:
         check_readme_commands(started, "gossip")

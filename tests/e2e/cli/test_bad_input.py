@@ -153,7 +153,7 @@ def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, h
         assert done.err.count("\n") == 1
 
 
-@pytest.mark.thorough("etcd-way1", "node-0-way0")
+@pytest.mark.thorough("etcd-way1", "node-0-way0", "etcd-*")
 @pytest.mark.parametrize("way", [["--detach"], []])
 @pytest.mark.parametrize("after", ["etcd", "node-0"])
 def test_an_aborted_start_leaves_no_processes(nothing: Podwire, way: list[str], after: str) -> None:

@@ -131,6 +131,7 @@ async def test_the_picture_has_the_area_that_the_geometry_checker_assumes(page: 
     assert (hidden_width, hidden_height) == (0, 0)
 
 
+@pytest.mark.thorough("route", "forwarding", "tunnel")
 @pytest.mark.parametrize(
     ("fault", "repair"),
     [

@@ -59,6 +59,7 @@ def test_a_dump_runs_with_its_addresses_and_policies(home: Path, tmp_path: Path)
         podwire.podwire("down")
 
 
+@pytest.mark.thorough("options0")
 @pytest.mark.parametrize("options", [(), ("-d",)])
 def test_a_rejected_object_ends_the_cluster(home: Path, options: tuple[str, ...]) -> None:
     podwire = Podwire(home, f"rejected{os.getpid()}")

@@ -77,6 +77,7 @@ def test_a_node_starts_again_without_a_folder_for_logs(podwire: Podwire) -> None
     assert "ready" in podwire.podwire("logs", "node-0").out
 
 
+@pytest.mark.thorough("supervisor")
 @pytest.mark.parametrize("suspended", ["supervisor", "all"])
 def test_a_suspended_cluster_is_reported_and_can_be_stopped(
     podwire: Podwire, suspended: str

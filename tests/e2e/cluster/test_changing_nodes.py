@@ -71,7 +71,7 @@ def test_node_joins_takes_the_pods_and_stays(cluster: Podwire) -> None:
     wait_for("it has joined", lambda: all(node["ready"] for node in cluster.status()["nodes"]))
 
 
-@pytest.mark.thorough("flannel")
+@pytest.mark.thorough("flannel", "weave")
 @pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
 def test_removed_nodes_disappear_from_the_other_nodes(home: Path, network: str) -> None:
     podwire = Podwire(home, f"remove-{network}")

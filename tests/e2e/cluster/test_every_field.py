@@ -130,7 +130,7 @@ def run_checks(file: dict[str, Any], mode: Any, directory: Path, *groups: str) -
     assert not failures, "\n".join(failures)
 
 
-@pytest.mark.thorough("calico-real", "gossip-real", "weave-real")
+@pytest.mark.thorough("calico-real", "gossip-real", "weave-real", "flannel-virtual")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("network", NETWORKS)
 def test_every_field_has_its_effect(network: str, mode: str, tmp_path: Path) -> None:
@@ -142,6 +142,7 @@ def test_the_fields_that_exclude_others_have_their_effect(mode: str, tmp_path: P
     run_checks(SECOND_FILE, mode, tmp_path, "second")
 
 
+@pytest.mark.thorough("real")
 @pytest.mark.parametrize("mode", MODES)
 def test_the_fields_of_a_routed_network_have_their_effect(mode: str, tmp_path: Path) -> None:
     run_checks(ROUTED_FILE, mode, tmp_path, "routed")

@@ -98,7 +98,7 @@ async def scenario(cluster: podwire.Cluster, time: str) -> None:
     assert (await cluster.exec("client-0", "arping", "-c", "1", "-w", "1", ADDRESS)).exit_code == 1
 
 
-@pytest.mark.thorough("flannel-virtual", "calico-virtual")
+@pytest.mark.thorough("flannel-virtual", "calico-virtual", "weave-virtual")
 @pytest.mark.parametrize(
     ("network", "time"),
     [

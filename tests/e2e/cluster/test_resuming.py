@@ -192,6 +192,7 @@ def test_every_network_comes_back_with_its_addresses(
         stored.podwire.podwire("down")
 
 
+@pytest.mark.thorough("15-*")
 @pytest.mark.parametrize(
     ("number", "is_kept"), [(signal.SIGINT, False), (signal.SIGTERM, False), (signal.SIGHUP, True)]
 )

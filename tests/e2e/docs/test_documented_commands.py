@@ -93,6 +93,7 @@ def shell(home: Path) -> Iterator[Shell]:
         shell.podwire.run(["podwire", "down"])
 
 
+@pytest.mark.thorough("docs/incidents.md-*")
 @pytest.mark.parametrize(
     ("page", "kubectl"),
     [

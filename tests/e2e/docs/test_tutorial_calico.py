@@ -124,6 +124,7 @@ def has_lines(cluster: Podwire, node: str, count: int) -> list[str]:
     return lines if len(lines) == count else []
 
 
+@pytest.mark.thorough
 def test_routing_traffic_and_services_step_by_step(cluster: Podwire) -> None:
     # The last exercise, after which nginx's image is on the machine.
     create(cluster, "last-exercise", "kube-1")

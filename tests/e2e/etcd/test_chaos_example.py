@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.thorough
 def test_a_real_etcd_keeps_its_writes_under_chaos(tmp_path: Path) -> None:
     source = (ROOT / "examples/testing/search/test_etcd.py").read_text()
     code, out = run_pytest(tmp_path, {"test_etcd.py": source}, "-rsP")

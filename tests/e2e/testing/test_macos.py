@@ -69,7 +69,7 @@ def test_users_code_under_the_plugin() -> None:
     assert code == 0, out
 
 
-@pytest.mark.thorough("learn*")
+@pytest.mark.thorough("learn*", "reach*")
 @pytest.mark.parametrize(
     ("words", "text"),
     [

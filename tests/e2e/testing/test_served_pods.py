@@ -188,6 +188,7 @@ def test_signals_follow_pre_stop_and_stay_in_their_pod() -> None:
     simulate(check)
 
 
+@pytest.mark.thorough("real-asgi", "real-wsgi")
 @pytest.mark.parametrize("interface", ["aiohttp", "asgi", "wsgi"])
 def test_an_application_finishes_its_requests_after_sigterm(run: Run, interface: str) -> None:
     events: list[str] = []

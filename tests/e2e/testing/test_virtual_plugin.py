@@ -103,6 +103,7 @@ def run_pytest(directory: Path, source: str, *options: str) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.thorough("-", "*strict*")
 @pytest.mark.parametrize(
     ("options", "mark"),
     [

@@ -227,6 +227,7 @@ async def without_the_leader(
     cluster.resume(leader)
 
 
+@pytest.mark.thorough("without_the_member_in_use")
 @needs_real
 @pytest.mark.parametrize("outage", [without_the_member_in_use, without_the_leader])
 @pytest.mark.serial

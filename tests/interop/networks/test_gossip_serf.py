@@ -47,6 +47,7 @@ async def in_serf(serf: SerfAgent, holds: Callable[[dict[str, Any]], object], wh
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.thorough("plain")
 @pytest.mark.parametrize("key", [None, KEY], ids=["plain", "encrypted"])
 async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Path) -> None:
     ours, theirs = f"{BLOCK}.1", f"{BLOCK}.2"

@@ -34,6 +34,7 @@ def try_command(page: Page, command: str) -> str:
     return page.output.partition("\n")[2]
 
 
+@pytest.mark.thorough("overlay", "services", "gossip")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", catalog.NAMES)
 def test_printed_commands_work_and_the_solution_solves_the_lesson(name: str) -> None:

@@ -74,6 +74,7 @@ def test_a_change_costs_traffic_too(values: dict[str, Values]) -> None:
     assert sent["flannel"] < 1000 < sent["calico"]
 
 
+@pytest.mark.thorough("calico")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["gossip", "calico"])
 def test_without_kernels_between_nodes_the_results_are_the_same(

@@ -155,6 +155,7 @@ def test_routers_carry_both_families(tmp_path: Path) -> None:
     run(tmp_path, {"ipFamily": "dual", "racks": 2, "serviceCIDR": "fd00:10:96::/112"}, test)
 
 
+@pytest.mark.thorough("dual")
 @pytest.mark.parametrize("family", ["dual", "ipv6"])
 def test_gossip_takes_detours_with_ipv6(family: str, tmp_path: Path) -> None:
     async def test(cluster: Cluster, ips: list[str]) -> None:

@@ -61,6 +61,7 @@ async def ping_all(source: Sandbox, pods: list[Sandbox]) -> None:
         assert result.ok, pod.ip
 
 
+@pytest.mark.thorough("vxlan")
 @pytest.mark.slow
 @pytest.mark.parametrize("backend", ["vxlan", "host-gw"])
 def test_a_node_reaches_all_other_nodes_and_its_own_pods(tmp_path: Path, backend: str) -> None:

@@ -191,6 +191,7 @@ def test_calico_takes_the_last_interface_until_its_method_names_another(run: Run
     run({**TWO_NICS, "network": "calico", "links": [SHARED, *PRIVATE]}, test)
 
 
+@pytest.mark.thorough("tor-1b")
 @pytest.mark.parametrize("router", ["tor-0", "tor-1b"])
 def test_downloads_continue_when_one_of_two_routers_loses_power(run: Run, router: str) -> None:
     size = 500_000
