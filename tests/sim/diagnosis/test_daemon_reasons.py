@@ -384,7 +384,7 @@ async def check(cluster: Cluster, case: Case) -> None:
         assert await cluster.diagnose() == [], found
 
 
-@pytest.mark.thorough("system-pods", "layer-2", "bgp", "weave")
+@pytest.mark.thorough("system-pods", "layer-2", "bgp", "weave", "felix")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_causes_name_the_setting_and_remedies_undo_it(tmp_path: Path, name: str) -> None:

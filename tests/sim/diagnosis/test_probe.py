@@ -153,7 +153,7 @@ async def test_ingress(podwire_cluster: Cluster) -> None:
     await healthy(cluster, "client", "https://shop.test", insecure=True)
 
 
-@pytest.mark.thorough("era*", "nodes*", "dns*", "*weave")
+@pytest.mark.thorough("era*", "nodes*", "dns*", "*weave", "*calico", "*gossip")
 @pytest.mark.parametrize(
     "settings",
     [

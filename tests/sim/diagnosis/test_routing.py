@@ -138,6 +138,7 @@ def test_an_exhausted_pod_subnet(tmp_path: Path) -> None:
     podwire.run(check, time="virtual")
 
 
+@pytest.mark.thorough("ipip-off*")
 @pytest.mark.parametrize(
     ("network", "fact"),
     [
@@ -211,6 +212,7 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
     await only_finding(cluster, "no Secret kube-system/gone")
 
 
+@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", network="gossip")
 async def test_a_blocked_gossip_port(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -140,7 +140,7 @@ async def probe(cluster: Cluster, flow: Flow) -> Exchange:
     return found.exchange
 
 
-@pytest.mark.thorough("weave", "ipv6", "nftables", "calico-ipv6", "racks")
+@pytest.mark.thorough("weave", "ipv6", "nftables", "calico-ipv6", "racks", "calico")
 @in_each(*CLUSTERS)
 async def test_walks_end_as_probes_do(podwire_cluster: Cluster, name: str) -> None:
     cluster, rng = podwire_cluster, random.Random(name)
