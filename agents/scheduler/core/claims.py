@@ -22,7 +22,7 @@ from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
 from podwire.emulator.kube.client.volume_matching import NO_PROVISIONER, is_reserved_for
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from podwire.agents.scheduler.core.cluster import NodeInfo, PodInfo
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -54,8 +54,9 @@ class PodClaims(NamedTuple):
     ``volumes`` are those that the pod has already, ``waiting`` the claims that get theirs on the
     pod's node once it is chosen.  ``assumed`` are the nodes that were chosen for those claims on
     behalf of other pods; the claims' annotations may not show them yet.  ``static`` are those of
-    ``waiting`` that need an existing volume, and ``classes`` the StorageClasses that provision the
-    others.  ``exclusive`` are the names of the claims with the access mode ReadWriteOncePod.
+    ``waiting`` that need an existing volume, and ``restricted`` those whose class provisions only
+    on some nodes, each with its ``allowedTopologies``.  ``exclusive`` are the names of the claims
+    with the access mode ReadWriteOncePod.
     """
 
     problem: str = ""
@@ -63,7 +64,7 @@ class PodClaims(NamedTuple):
     waiting: tuple[Object, ...] = ()
     assumed: tuple[str, ...] = ()
     static: tuple[StaticClaim, ...] = ()
-    classes: tuple[Object, ...] = ()
+    restricted: tuple[tuple[StaticClaim, Sequence[Object]], ...] = ()
     exclusive: tuple[str, ...] = ()
 
     def is_taken(self, namespace: str, nodes: Iterable[NodeInfo]) -> bool:
@@ -80,8 +81,9 @@ class PodClaims(NamedTuple):
             return CONFLICT
         if self.static and match_volumes(self.static, node) is None:
             return ELSEWHERE
-        if not all(_can_provision_on(each, node) for each in self.classes):
-            return ELSEWHERE
+        for claim, topologies in self.restricted:
+            if not _is_in_topologies(node, topologies) and match_volumes((claim,), node) is None:
+                return ELSEWHERE
         if not all(_is_in_zone_of(each, node) for each in self.volumes):
             return WRONG_ZONE
         # A volume may be on its way already, to the node that was chosen first.
@@ -89,11 +91,8 @@ class PodClaims(NamedTuple):
         return ELSEWHERE if chosen.union(self.assumed) - {name_of(node)} else ""
 
 
-def _can_provision_on(storage_class: Object, node: Mapping[str, Any]) -> bool:
+def _is_in_topologies(node: Mapping[str, Any], terms: Sequence[Object]) -> bool:
     """Check a node against ``allowedTopologies``, whose terms are alternatives."""
-    terms = storage_class.get("allowedTopologies")
-    if not terms:
-        return True
     labels = labels_of(node)
     for term in terms:
         expressions = term.get("matchLabelExpressions") or ()
@@ -172,20 +171,22 @@ def claims_of(
         return PodClaims(volumes=tuple(volumes), exclusive=tuple(exclusive))
     known = assumptions()
     static: list[StaticClaim] = []
-    classes: list[Object] = []
+    restricted: list[tuple[StaticClaim, Sequence[Object]]] = []
     for claim in waiting:
         storage_class = _delayed_binding_class(claim, storage) or {}
         if storage_class.get("provisioner") == NO_PROVISIONER:
             static.append(static_claim(claim, storage.volumes.list(), known.volumes))
-        else:
-            classes.append(storage_class)
+        elif topologies := storage_class.get("allowedTopologies"):
+            restricted.append(
+                (static_claim(claim, storage.volumes.list(), known.volumes), topologies)
+            )
     assumed = tuple(known.nodes[key] for key in map(key_of, waiting) if key in known.nodes)
     return PodClaims(
         volumes=tuple(volumes),
         waiting=tuple(waiting),
         assumed=assumed,
         static=tuple(static),
-        classes=tuple(classes),
+        restricted=tuple(restricted),
         exclusive=tuple(exclusive),
     )
 

@@ -101,7 +101,13 @@ def fits(claims: PodClaims, labels: dict[str, str]) -> bool:
 
 def test_a_class_provisions_only_in_its_allowed_topologies() -> None:
     terms = [{"matchLabelExpressions": [{"key": "rack", "values": [rack]}]} for rack in "12"]
-    claims = look_up(claim(), allowedTopologies=terms)
+    wanted, existing = claim(), volume_on("n1")
+    wanted["spec"]["resources"] = {"requests": {"storage": "1Gi"}}
+    existing["spec"] |= {"storageClassName": "later", "capacity": {"storage": "1Gi"}}
+    existing["status"] = {"phase": "Available"}
+    claims = look_up(wanted, existing, allowedTopologies=terms)
+    # A node with a matching volume needs no provisioning.
+    assert fits(claims, {"host": "n1"})
     assert [fits(claims, {"rack": rack}) for rack in "123"] == [True, True, False]
     assert not fits(claims, {})
 

@@ -136,3 +136,7 @@ def test_the_victims_are_sufficient_and_minimal(
         state.confirm(pod_info(by_uid[uid]), node)
         assert decide(state, incoming).node != node
         state.remove_pod(uid)
+
+
+def test_a_budget_with_an_empty_selector_protects_no_pod_from_preemption() -> None:
+    assert read_budgets([{"metadata": {"name": "all"}, "spec": {"selector": {}}}]) == ()
