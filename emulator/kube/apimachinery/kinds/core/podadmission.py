@@ -74,6 +74,14 @@ def _take_runtime_class(pod: Object, lister: Lister) -> None:
     if overhead := dig(found, "overhead", "podFixed"):
         spec.setdefault("overhead", dict(overhead))
     scheduling = found.get("scheduling") or {}
+    for key, value in (scheduling.get("nodeSelector") or {}).items():
+        own = (spec.get("nodeSelector") or {}).get(key, value)
+        if own != value:
+            text = (
+                f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; "
+                f"pod.spec.nodeSelector[{key}] = {own}"
+            )
+            raise errors.forbidden("pods", "", name_of(pod), text)
     if scheduling.get("nodeSelector"):
         spec["nodeSelector"] = {**(spec.get("nodeSelector") or {}), **scheduling["nodeSelector"]}
     known = items(spec, "tolerations")
