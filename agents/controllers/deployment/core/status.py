@@ -115,17 +115,21 @@ def _set_progress(
         return None
     known = conditions.get("Progressing")
     reason = "" if known is None else known.get("reason", "")
-    if counts["replicas"] == counts["updatedReplicas"] and reason == "NewReplicaSetAvailable":
-        return None
     subject = f'Deployment "{name_of(deployment)}"'
     if new is not None:
         subject = f'ReplicaSet "{name_of(new)}"'
+    success = f"{subject} has successfully progressed."
+    if known is not None and reason == "NewReplicaSetAvailable":
+        # Scaling starts no rollout.  With Recreate, only the message shows that one has begun.
+        is_same_revision = new is None or known.get("message") == success
+        if is_same_revision and counts["replicas"] == counts["updatedReplicas"]:
+            return None
     wanted = replicas_of(deployment)
     if all(
         counts[field] == wanted for field in ("updatedReplicas", "replicas", "availableReplicas")
     ):
-        text = f"{subject} has successfully progressed."
-        _set(conditions, "Progressing", "True", "NewReplicaSetAvailable", text, now)
+        _set(conditions, "Progressing", "True", "NewReplicaSetAvailable", success, now)
+        conditions["Progressing"] = {**conditions["Progressing"], "message": success}
         return None
     if known is None or reason == "NewReplicaSetAvailable":
         # A rollout begins: the first, or one after another was complete.

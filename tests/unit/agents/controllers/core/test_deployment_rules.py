@@ -402,7 +402,10 @@ def test_a_rollout_begins_with_its_replica_set_and_ends_when_all_pods_are_availa
     assert progress(complete) == (updated(*created), 600)
     done = updated("NewReplicaSetAvailable", 'ReplicaSet "r9" has successfully progressed.')
     assert progress(progressing("ReplicaSetUpdated"), replica_set(9, 4)) == (done, None)
-    assert progress(complete, replica_set(9, 4, available=1)) == (complete, None)
+    assert progress(done, replica_set(9, 4, available=1)) == (done, None)
+    # With Recreate, old and new pods never coexist; the condition names another ReplicaSet.
+    assert progress(complete, replica_set(9, 4, available=0)) == (updated(*created), 600)
+    assert progress(complete, replica_set(9, 4)) == (complete | {"message": done["message"]}, None)
 
 
 @pytest.mark.parametrize(
