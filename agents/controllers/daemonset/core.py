@@ -18,9 +18,11 @@ from podwire.agents.controllers.shared.core.pods import (
     is_active,
     is_finished,
     is_ready,
+    phase_of,
 )
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import pod_from_template, template_hash
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
@@ -48,6 +50,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 GENERATION = "deprecated.daemonset.template.generation"
+# Between the replacements of pods that keep failing on one node, for example in its admission.
+FAILURE_BACKOFF = BackoffPolicy(1.0, 900.0)
 
 
 class DaemonPlan(NamedTuple):
@@ -68,6 +72,37 @@ class _NodePods(NamedTuple):
     new: Object | None
     has_failed: bool
     has_terminating: bool
+
+
+class FailureBackoff:
+    """Delays the replacement of pods that fail repeatedly, for one generation of a DaemonSet."""
+
+    def __init__(self, generation: object) -> None:
+        self.generation = generation
+        # By node: when its last failed pod was deleted, and the delay that began then.
+        self._delays: dict[str, tuple[float, float]] = {}
+
+    def delay(self, plan: DaemonPlan, now: float) -> tuple[DaemonPlan, float | None]:
+        """Return the plan without the failed pods that must stay yet, and when one may go."""
+        forgotten_before = now - 2 * FAILURE_BACKOFF.max_s
+        self._delays = {
+            node: entry for node, entry in self._delays.items() if entry[0] >= forgotten_before
+        }
+        staying: list[Object] = []
+        waits: list[float] = []
+        for pod in plan.failed:
+            if phase_of(pod) != "Failed":
+                continue
+            node = target_node(pod)
+            deleted_at, delay_s = self._delays.get(node, (now, 0.0))
+            if now < deleted_at + delay_s:
+                staying.append(pod)
+                waits.append(deleted_at + delay_s - now)
+            else:
+                self._delays[node] = now, FAILURE_BACKOFF.after(delay_s)
+        delete = tuple(pod for pod in plan.delete if pod not in staying)
+        failed = tuple(pod for pod in plan.failed if pod not in staying)
+        return DaemonPlan(plan.create_on, delete, failed), soonest(*waits)
 
 
 def daemon_tolerations(spec: Mapping[str, Any]) -> list[Object]:

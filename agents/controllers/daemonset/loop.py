@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.daemonset.core import (
+    FailureBackoff,
     daemon_hash,
     daemon_pod,
     daemonset_status,
     plan_daemons,
 )
 from podwire.agents.controllers.shared.context import adds_to
-from podwire.agents.controllers.shared.core.actions import Emit, Patch, replacing
+from podwire.agents.controllers.shared.core.actions import Emit, Patch, replacing, soonest
 from podwire.agents.controllers.shared.core.claims import (
     OWNER_INDEX,
     by_controller,
@@ -22,7 +23,13 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, object_reference
+from podwire.emulator.kube.client.meta import (
+    is_deleting,
+    key_of,
+    labels_of,
+    object_reference,
+    uid_of,
+)
 from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
 
 if TYPE_CHECKING:
@@ -41,6 +48,8 @@ class DaemonSetLoop:
         self._revisions.add_index(OWNER_INDEX, by_controller)
         self._queue = context.queue(self._reconcile)
         self._pods = OwnedPods(context, DAEMONSETS, self._queue)
+        # By the keys of DaemonSets.
+        self._backoffs: dict[str, FailureBackoff] = {}
         self._sets.add_handler(adds_to(self._queue))
         self._nodes.add_handler(self._on_node)
         self._revisions.add_handler(self._on_revision)
@@ -60,30 +69,37 @@ class DaemonSetLoop:
         ds = self._sets.lister.get_by_key(key)
         selector = selector_of(ds) if ds else None
         if ds is None or selector is None:
+            self._backoffs.pop(key, None)
             return None
         context, now = self._context, self._context.now()
         settled = self._pods.settled(ds)
         mine = await self._pods.claim(ds, selector)
         hash_ = daemon_hash(ds)
         nodes = self._nodes.lister.list()
+        retry_s = None
         if settled and not is_deleting(ds):
             revisions = owned_by(ds, self._revisions.lister)
             used = [labels_of(pod).get(REVISION_HASH, "") for pod in mine]
             for action in revision_actions(ds, DAEMONSETS, revisions, used, hash_):
                 await context.do(action)
-            await self._manage(ds, nodes, mine, hash_, now)
+            retry_s = await self._manage(ds, nodes, mine, hash_, now)
         status, again_s = daemonset_status(ds, nodes, mine, hash_, now)
         known = ds.get("status") or {}
         if {**known, **status} != known or status.keys() != known.keys() - {"collisionCount"}:
             if "collisionCount" in known:
                 status["collisionCount"] = known["collisionCount"]
             await context.do(Patch.status(DAEMONSETS, ds, replacing(known, status)))
-        return again_s
+        return soonest(again_s, retry_s)
 
     async def _manage(
         self, ds: Object, nodes: list[Object], pods: list[Object], hash_: str, now: float
-    ) -> None:
-        plan = plan_daemons(ds, nodes, pods, hash_, now)
+    ) -> float | None:
+        """Create and delete pods; return when a failed pod that is kept may be replaced."""
+        generation = uid_of(ds), ds["metadata"].get("generation")
+        backoff = self._backoffs.get(key_of(ds))
+        if backoff is None or backoff.generation != generation:
+            backoff = self._backoffs[key_of(ds)] = FailureBackoff(generation)
+        plan, retry_s = backoff.delay(plan_daemons(ds, nodes, pods, hash_, now), now)
         for pod in plan.failed:
             where = pod["spec"].get("nodeName", "")
             text = f"Found failed daemon pod {key_of(pod)} on node {where}, will try to kill it"
@@ -94,6 +110,7 @@ class DaemonSetLoop:
         if plan.create_on:
             new = [daemon_pod(ds, node, hash_, self._context.rng) for node in plan.create_on]
             await self._pods.create(ds, new)
+        return retry_s
 
 
 def _placing_part(node: Object) -> tuple[Any, ...]:

@@ -10,7 +10,7 @@ import copy
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.agents.controllers.shared.core.actions import soonest
+from podwire.agents.controllers.shared.core.actions import Patch, soonest
 from podwire.agents.controllers.shared.core.pods import available_in_s, is_finished, is_ready
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import template_hash
@@ -155,6 +155,14 @@ def make_pod(owner: Object, ordinal: int, template: Mapping[str, Any], revision:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
+def restore_identity(owner: Object, pod: Object) -> Patch | None:
+    """Return the patch that restores the labels by which a Service selects a single pod."""
+    if is_deleting(pod) or labels_of(pod).get(POD_NAME) == name_of(pod):
+        return None
+    labels = {POD_NAME: name_of(pod), POD_INDEX: str(ordinal_of(owner, pod))}
+    return Patch.of(PODS, pod, {"metadata": {"uid": uid_of(pod), "labels": labels}})
+
+
 def make_claims(owner: Object, ordinal: int) -> list[Object]:
     """The claims of an ordinal's pod, which outlive it."""
     chosen = (owner["spec"].get("selector") or {}).get("matchLabels") or {}
@@ -206,7 +214,10 @@ def retention_of(owner: Mapping[str, Any], when: str) -> str:
 
 
 def set_status(owner: Object, pods: Sequence[Object], revision: str, now: float) -> Object:
-    """The status; an update is over when every pod is ready and from today's template."""
+    """The status; a rolling update is over when every pod is ready and from today's template.
+
+    With the strategy OnDelete, ``currentRevision`` never advances, as in Kubernetes 1.34.
+    """
     min_ready_s = int(owner["spec"].get("minReadySeconds") or 0)
     known = owner.get("status") or {}
     current = known.get("currentRevision") or revision
@@ -215,7 +226,7 @@ def set_status(owner: Object, pods: Sequence[Object], revision: str, now: float)
     staying = [labels_of(pod).get(REVISION_HASH) for pod in alive if not is_deleting(pod)]
     updated = staying.count(revision)
     wanted = len(wanted_ordinals(owner))
-    if updated == ready == len(alive) == wanted:
+    if updated == ready == len(alive) == wanted and partition_of(owner) is not None:
         current = revision
     status: Object = {
         "observedGeneration": owner["metadata"].get("generation", 0),

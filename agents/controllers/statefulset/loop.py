@@ -23,6 +23,7 @@ from podwire.agents.controllers.statefulset.core import (
     ordinal_of,
     partition_of,
     plan_pods,
+    restore_identity,
     revision_name,
     set_status,
     update_hash,
@@ -82,8 +83,10 @@ class StatefulSetLoop:
             hashes = [name.removeprefix(prefix) for name in (*used, known)]
             for action in revision_actions(owner, STATEFULSETS, revisions, hashes, hash_):
                 await context.do(action)
-            if owner["spec"].get("volumeClaimTemplates"):
-                for pod in pods:
+            for pod in pods:
+                if (patch := restore_identity(owner, pod)) is not None:
+                    await context.do(patch)
+                if owner["spec"].get("volumeClaimTemplates"):
                     await self._sync_claims(owner, pod)
             plan = plan_pods(owner, pods, revision, now)
             again_s = plan.again_s

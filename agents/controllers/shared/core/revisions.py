@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Patch
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, labels_of, owner_reference, uid_of
-from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS
+from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS, STATEFULSETS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
 
 REVISION_HASH = "controller-revision-hash"
+# The label that a StatefulSet's revisions have instead.
+STATEFUL_HASH = "controller.kubernetes.io/hash"
 
 
 def revision_actions(
@@ -33,7 +35,7 @@ def revision_actions(
     ordered = sorted(revisions, key=lambda r: int(r.get("revision") or 0))
     newest = int(ordered[-1].get("revision") or 0) if ordered else 0
     actions: list[Action] = []
-    current = next((r for r in ordered if labels_of(r).get(REVISION_HASH) == hash_), None)
+    current = next((r for r in ordered if _hash_of(r) == hash_), None)
     if current is None:
         actions.append(Create(CONTROLLERREVISIONS, _revision(owner, resource, hash_, newest + 1)))
     elif current is not ordered[-1]:
@@ -42,11 +44,17 @@ def revision_actions(
     limit = owner["spec"].get("revisionHistoryLimit")
     keep = 10 if limit is None else int(limit)
     live = {*used, hash_}
-    idle = [r for r in ordered if labels_of(r).get(REVISION_HASH) not in live]
+    idle = [r for r in ordered if _hash_of(r) not in live]
     for revision in idle[: max(0, len(idle) - keep)]:
         name = name_of(revision)
         actions.append(Delete(CONTROLLERREVISIONS, namespace_of(owner), name, uid_of(revision)))
     return actions
+
+
+def _hash_of(revision: Object) -> str | None:
+    """Return a revision's hash; stored revisions of a StatefulSet may have either label."""
+    labels = labels_of(revision)
+    return labels.get(STATEFUL_HASH) or labels.get(REVISION_HASH)
 
 
 def _revision(owner: Object, resource: Resource, hash_: str, number: int) -> Object:
@@ -56,6 +64,7 @@ def _revision(owner: Object, resource: Resource, hash_: str, number: int) -> Obj
     saved = {**template, "$patch": "replace", "metadata": {"creationTimestamp": None, **meta}}
     data = json.loads(json.dumps({"spec": {"template": saved}}, sort_keys=True))
     labels = dict(meta.get("labels") or {})
+    labels[STATEFUL_HASH if resource == STATEFULSETS else REVISION_HASH] = hash_
     annotations = {
         k: v
         for k, v in annotations_of(owner).items()
@@ -67,7 +76,7 @@ def _revision(owner: Object, resource: Resource, hash_: str, number: int) -> Obj
         "metadata": {
             "name": f"{name_of(owner)}-{hash_}",
             "namespace": namespace_of(owner),
-            "labels": {**labels, REVISION_HASH: hash_},
+            "labels": labels,
             "annotations": annotations,
             "ownerReferences": [owner_reference(owner, resource)],
         },

@@ -177,6 +177,36 @@ def test_a_template_cannot_limit_how_long_a_daemon_pod_tolerates_an_unready_node
     assert (found[:2], len(found)) == ([unlimited, own], 7)
 
 
+def test_a_pod_that_keeps_failing_on_a_node_is_replaced_at_doubling_intervals() -> None:
+    backoff = daemonset.FailureBackoff(generation=1)
+
+    def step(at: float, name: str = "a", phase: str = "Failed") -> tuple[int, int, float | None]:
+        ended = (daemon(name, phase=phase),)
+        plan, again_s = backoff.delay(daemonset.DaemonPlan((), ended, ended), NOW + at)
+        return len(plan.delete), len(plan.failed), again_s
+
+    deleted = (1, 1, None)
+    assert [step(at) for at in (0, 0.25, 1, 2)] == [deleted, (0, 0, 0.75), deleted, (0, 0, 1)]
+    assert step(2, "b") == step(2, phase="Succeeded") == deleted
+    # After half an hour without a failure, the delays start again.
+    assert [step(at) for at in (1802, 1802)] == [deleted, (0, 0, 1)]
+
+
+def test_a_stateful_pod_gets_its_identity_labels_back() -> None:
+    patch = statefulset.restore_identity(workload(), pod("web-2"))
+    assert patch is not None
+    labels = patch.body["metadata"]["labels"]
+    assert labels == {statefulset.POD_NAME: "web-2", statefulset.POD_INDEX: "2"}
+    assert statefulset.restore_identity(workload(), pod("web-2", labels=labels)) is None
+    assert statefulset.restore_identity(workload(), pod("web-2", deleting=True)) is None
+
+
+def test_the_current_revision_does_not_advance_with_on_delete() -> None:
+    owner = workload(updateStrategy={"type": "OnDelete"}) | {"status": {"currentRevision": "old"}}
+    status = statefulset.set_status(owner, [pod("web-0", labels=NEW)], "new", NOW)
+    assert (status["currentRevision"], status["updatedReplicas"]) == ("old", 1)
+
+
 def test_the_retention_policy_decides_who_owns_a_claim() -> None:
     def owners(ordinal: int, *references: Object, **policy: str) -> list[str]:
         owner = workload(replicas=1, persistentVolumeClaimRetentionPolicy=policy)

@@ -18,7 +18,7 @@ from podwire.agents.controllers.daemonset.core import (
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.emulator.kube.client.meta import format_time
-from podwire.emulator.kube.client.resource import DAEMONSETS
+from podwire.emulator.kube.client.resource import DAEMONSETS, STATEFULSETS
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -215,3 +215,12 @@ def test_only_revisions_that_no_pod_has_are_forgotten() -> None:
     actions = revision_actions(ds, DAEMONSETS, [*old, revision(5, "now")], ["r1"], "now")
     assert [each.name for each in actions if isinstance(each, Delete)] == ["agent-r2", "agent-r3"]
     assert len(actions) == 2
+
+
+def test_a_stateful_sets_revision_has_its_own_label_and_is_found_by_either() -> None:
+    (create,) = revision_actions(daemon_set(), STATEFULSETS, [], [], "now")
+    assert isinstance(create, Create)
+    labels = {"app": "agent", "controller.kubernetes.io/hash": "now"}
+    assert create.obj["metadata"]["labels"] == labels
+    for stored in (create.obj, revision(1, "now")):
+        assert revision_actions(daemon_set(), STATEFULSETS, [stored], [], "now") == []
