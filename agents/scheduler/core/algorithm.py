@@ -25,7 +25,7 @@ from podwire.agents.scheduler.core.preemption import (
     find_victims,
 )
 from podwire.agents.scheduler.core.scores import best_node
-from podwire.agents.scheduler.core.topology import topology_for
+from podwire.agents.scheduler.core.topology import Topology, topology_for
 
 if TYPE_CHECKING:
     import random
@@ -113,7 +113,16 @@ def _cross_node_filter(
             return CLAIM_IN_USE
         if reason := claims.reason_not_to_fit(info.node or {}):
             return reason
-        return "" if topology is None else topology.reason_not_to_fit(info)
+        if topology is None:
+            return ""
+        if reason := topology.reason_not_to_fit(info):
+            return reason
+        # The pod must also fit once the pods that are nominated for this node are there.
+        later = cluster.as_seen_by(pod, info)
+        if later is info:
+            return ""
+        later_nodes = [later if each.name == info.name else each for each in nodes]
+        return Topology(pod, later_nodes, cluster.namespace_labels).reason_not_to_fit(later)
 
     return reason_not_to_fit
 

@@ -177,8 +177,12 @@ class ClusterState:
 
     @property
     def has_anti_affinity(self) -> bool:
-        """True if a placed pod has anti-affinity rules."""
-        return bool(self._anti_affinity_pods)
+        """True if a placed or nominated pod has anti-affinity rules."""
+        if self._anti_affinity_pods:
+            return True
+        if not self._nominations:
+            return False
+        return any(each.pod.rules.anti_affinity for each in self._nominations.values())
 
     def attracting(self) -> list[tuple[NodeInfo, PodInfo]]:
         """Placed pods whose own rules make other pods more or less welcome near them."""

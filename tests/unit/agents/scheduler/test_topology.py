@@ -55,6 +55,7 @@ def test_policies_decide_whether_unusable_nodes_count_as_empty_domains() -> None
     state = cluster(a=[pod("web-1")], b=[pod("web-2")])
     ssd = {"disk": "ssd"}
     assert allowed(state, spreading(spread())) == "c"
+    assert allowed(state, spreading(spread(maxSkew=2))) == "abc"
     assert "a" in allowed(state, spreading(spread(), nodeSelector=ssd))
     assert allowed(state, spreading(spread(nodeAffinityPolicy="Ignore"), nodeSelector=ssd)) == "c"
     honoring = spread(nodeTaintsPolicy="Honor")
@@ -91,7 +92,7 @@ def test_a_term_selects_the_listed_namespaces_and_those_of_its_selector() -> Non
         return allowed(state, with_terms("podAffinity", term))
 
     team_x = {"matchLabels": {"team": "x"}}
-    assert near() == "a"
+    assert (near(), near(namespaces=["blue"])) == ("a", "b")
     assert near(namespaceSelector=team_x) == "b"
     assert near(namespaceSelector=team_x, namespaces=["green"]) == "bc"
     assert near(namespaceSelector={}, namespaces=["green"]) == "abc"
@@ -116,3 +117,23 @@ def test_a_pod_takes_its_nominated_node_though_another_scores_higher() -> None:
     assert schedule(incoming, state, random.Random(1)).node == "a"
     state.nominate(incoming, "b", ())
     assert schedule(incoming, state, random.Random(1)).node == "b"
+
+
+def test_a_nominated_pod_keeps_its_victims_replacement_off_its_node() -> None:
+    state = cluster()
+    state.nominate(with_terms("podAntiAffinity", {})._replace(priority=5), "a", ())
+
+    def node_of(incoming: PodInfo) -> str:
+        return schedule(incoming, state, random.Random(1)).node
+
+    only_a = {"host": "a"}
+    assert node_of(pod("web-1", nodeSelector=only_a)) == ""
+    assert node_of(pod("web-1")) == "b"
+    assert node_of(pod("web-1", nodeSelector=only_a, priority=6)) == "a"
+    assert node_of(pod("db", nodeSelector=only_a)) == "a"
+
+
+def test_the_anti_affinity_of_a_placed_pod_excludes_its_domain() -> None:
+    shy = with_terms("podAntiAffinity", {"topologyKey": "zone"})
+    assert allowed(cluster(a=[shy]), pod("web-1")) == "bc"
+    assert allowed(cluster(a=[shy]), pod("db")) == allowed(cluster(c=[shy]), pod("web-1")) == "abc"

@@ -253,7 +253,7 @@ def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
         document = action.obj if isinstance(action, Create) else action.body
         return document["metadata"]["annotations"][TRIGGER_TIME]
 
-    update = plan_endpoints(service(), [backend(1)], obj())
+    update = plan_endpoints(service(), [backend(1)], obj(labels=MANAGED))
     times.pod_changed("shop/web", None, backend(1, since=-9))
     assert written(plan_endpoints(service(), [], None)) == stamp(-1000)
     for since in (-3, -5, -4):
@@ -262,6 +262,12 @@ def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
     times.pod_changed("shop/web", backend(1), backend(1, deleting=True))
     times.pod_changed("shop/web", backend(1), None)
     assert written(update) is None
+    times.pod_changed("shop/web", backend(1), backend(1, deleting=True))
+    truncated = obj(labels=MANAGED, annotations={OVER_CAPACITY: "truncated"})
+    [patch] = times.annotate(service(), plan_endpoints(service(), [], truncated)).actions
+    assert patch.body == {"metadata": {"annotations": {OVER_CAPACITY: None, TRIGGER_TIME: None}}}
+    [create] = times.annotate(service(), plan_endpoints(service(), [], None)).actions
+    assert "annotations" not in create.obj["metadata"]
     times.forget("shop/web")
     assert written(update) == stamp(-1000)
 
