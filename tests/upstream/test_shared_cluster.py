@@ -12,6 +12,8 @@ import pytest
 
 from podwire import Cluster
 from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
 from tests.support.upstream import server_directory
 from tests.upstream.scene import new_namespace, open_shop, until_delivered
@@ -57,3 +59,56 @@ async def test_a_hang_stops_the_api_server_but_not_the_packets(shared: Cluster) 
         page = await shared.exec("node-0", "curl", "-s", pod["status"]["podIP"])
         assert "Welcome to nginx" in page.stdout
     await shared.get("pod/web", namespace=namespace)
+
+
+async def test_the_api_and_calicoctl_share_calicos_objects(shared: Cluster) -> None:
+    manifest = (
+        "{apiVersion: crd.projectcalico.org/v1, kind: GlobalNetworkSet, metadata: {name: shared}, "
+        "spec: {nets: [192.0.2.0/24]}}"
+    )
+    await shared.apply(manifest)
+    found = await shared.exec("node-0", "calicoctl", "get", "globalnetworkset", "shared", "-oyaml")
+    assert "192.0.2.0/24" in found.stdout
+    await shared.exec("node-0", "calicoctl", "delete", "globalnetworkset", "shared")
+    await shared.wait("globalnetworkset/shared", "delete")
+    with pytest.raises(ApiError, match=r"(?i)nets.*nonsense"):
+        await shared.apply(manifest.replace("192.0.2.0/24", "nonsense"))
+
+
+async def test_the_webhook_rejects_what_the_built_in_server_rejects(shared: Cluster) -> None:
+    pool = (
+        "{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: own}, "
+        "spec: {addresses: [192.0.2.9-192.0.2.1]}}"
+    )
+    with pytest.raises(ApiError, match=r'validationwebhook.metallb.io" denied.*after the end IP'):
+        await shared.apply(pool, namespace="metallb-system")
+    policy = (
+        "{apiVersion: policy.networking.k8s.io/v1alpha1, kind: AdminNetworkPolicy, "
+        "metadata: {name: own}, spec: {priority: 1, subject: {namespaces: {}}, "
+        "egress: [{action: Deny, to: [{networks: [192.0.2.1]}]}]}}"
+    )
+    with pytest.raises(ApiError, match=r"networks\[0\].*Invalid CIDR"):
+        await shared.apply(policy)
+
+
+async def test_users_are_warned_of_what_is_not_emulated(shared: Cluster) -> None:
+    metadata = {"name": "warned", "namespace": await new_namespace(shared, "warned")}
+    pod = {
+        "metadata": {**metadata, "annotations": {"linkerd.io/inject": "enabled"}},
+        "spec": {"hostPID": True, "containers": [{"name": "web", "image": "nginx"}]},
+    }
+    warnings: list[str] = []
+    async with RestClient(KubeConfig.from_file(shared.kubeconfig)) as client:
+        client.on_warning = lambda path, text: warnings.append(text.partition(" is not")[0])
+        await client.create(PODS, pod)
+    assert sorted(warnings) == ["spec.hostPID", "the annotation linkerd.io/inject"]
+
+
+async def test_nodes_have_metrics(shared: Cluster) -> None:
+    async with RestClient(KubeConfig.from_file(shared.kubeconfig)) as client:
+        nodes = Resource("metrics.k8s.io", "v1beta1", "nodes", "NodeMetrics", False)
+        async with asyncio.timeout(60):
+            # A kubelet needs two samples for a rate.
+            while len((await client.list(nodes)).items) < len(shared.nodes):
+                await asyncio.sleep(1)
+        assert (await client.get(nodes, "", "node-1"))["usage"]["memory"].endswith("Ki")

@@ -45,9 +45,14 @@ class GroupAdmission:
             for step in path:
                 holder = holder[step]
             del holder[field]
-        found = [
-            FieldError(name, ErrorKind.INVALID, value, reason)
-            for name, value, reason in verdict.errors
-        ]
-        if found:
-            raise invalid(resource.kind, resource.group, name_of(new), found)
+        require_valid(verdict, resource.kind, resource.group, name_of(new))
+
+
+def require_valid(verdict: ValidationResult, kind: str, group: str, name: str) -> None:
+    """Raise StatusError 422 if the verdict about an object has errors."""
+    found = [
+        FieldError(field, ErrorKind.INVALID, value, reason)
+        for field, value, reason in verdict.errors
+    ]
+    if found:
+        raise invalid(kind, group, name, found)

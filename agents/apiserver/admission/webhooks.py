@@ -15,7 +15,7 @@ from podwire.agents.apiserver.protocol.patching import json_patch
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import dump_json, items, name_of
 from podwire.emulator.kube.apimachinery.status import StatusError, forbidden, internal
-from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
+from podwire.emulator.kube.metallb import kinds as metallb
 
 if TYPE_CHECKING:
     import logging
@@ -61,7 +61,7 @@ class Webhooks:
 
     async def _concerned(self, hook: Object, request: AdmissionRequest) -> _Call | None:
         """Return whether to call a webhook; raise StatusError if that is undecidable."""
-        if request.resource.group == METALLB and _is_metallbs(hook):
+        if request.resource.group == metallb.GROUP and metallb.is_webhook(str(hook.get("name"))):
             return None
         versions = self._context.versions(request)
         policy = str(hook.get("matchPolicy") or "")
@@ -158,11 +158,6 @@ class Webhooks:
         for result in results:
             if isinstance(result, BaseException):
                 raise result
-
-
-def _is_metallbs(hook: Object) -> bool:
-    """Return whether MetalLB's installation added a webhook; ``MetalLbHooks`` does its work."""
-    return str(hook.get("name")).endswith(f"validationwebhook.{METALLB}")
 
 
 def _hooks(configurations: Iterable[Object]) -> list[tuple[tuple[str, str], Object]]:

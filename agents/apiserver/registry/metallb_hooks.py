@@ -20,10 +20,11 @@ from podwire.emulator.kube.metallb import kinds
 if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.agents.apiserver.storage.lister import Lister
     from podwire.emulator.kube.apimachinery.objects import Object
 
 # The Service that marks the namespace of an installation, by a manifest or the Helm chart.
-_WEBHOOK_SERVICE: Final = "metallb-webhook-service"
+WEBHOOK_SERVICE: Final = "metallb-webhook-service"
 _CALICO_PEERS: Final = "bgppeers.crd.projectcalico.org"
 
 
@@ -44,26 +45,32 @@ class MetalLbHooks(CustomResourceHooks):
 
     def validate(self, new: Object, old: Object | None) -> None:
         """Reject what MetalLB's webhook rejects."""
-        from podwire.emulator.kube.metallb.installation import uses_frr
-        from podwire.emulator.kube.metallb.objects import ConfigError
-        from podwire.emulator.kube.metallb.validation import validate, validate_for_frr
+        if problem := problem_of(self._objects, new, old):
+            result = {"code": 403, "reason": "Forbidden", "message": problem}
+            raise denied(kinds.webhook_name(new["kind"]), result)
 
-        if old is not None and (new.get("spec"), _labels(new)) == (old.get("spec"), _labels(old)):
-            return
-        cache, namespace = self._objects.cache, namespace_of(new)
-        stored = [entry.obj for kind in kinds.RESOURCES for entry in cache.snapshot(kind.qualified)]
-        try:
-            is_installed = self._objects.peek(SERVICE, namespace, _WEBHOOK_SERVICE) is not None
-            if old is None and namespace != kinds.NAMESPACE and not is_installed:
-                raise ConfigError(f"resource must be created in {kinds.NAMESPACE} namespace")
-            nodes = [entry.obj for entry in cache.snapshot(NODE.directory)]
-            validate(new, stored, nodes)
-            if any(uses_frr(entry.obj) for entry in cache.snapshot(DEPLOYMENT.directory)):
-                validate_for_frr(new, stored, nodes)
-        except ConfigError as error:
-            kind = "bgppeers" if new["kind"] == "BGPPeer" else new["kind"].lower()
-            result = {"code": 403, "reason": "Forbidden", "message": str(error)}
-            raise denied(f"{kind}validationwebhook.{kinds.GROUP}", result) from None
+
+def problem_of(lister: Lister, new: Object, old: Object | None) -> str:
+    """Return why MetalLB's webhook rejects an object, or ""."""
+    from podwire.emulator.kube.metallb.installation import uses_frr
+    from podwire.emulator.kube.metallb.objects import ConfigError
+    from podwire.emulator.kube.metallb.validation import validate, validate_for_frr
+
+    if old is not None and (new.get("spec"), _labels(new)) == (old.get("spec"), _labels(old)):
+        return ""
+    cache, namespace = lister.cache, namespace_of(new)
+    is_installed = lister.peek(SERVICE, namespace, WEBHOOK_SERVICE) is not None
+    if old is None and namespace != kinds.NAMESPACE and not is_installed:
+        return f"resource must be created in {kinds.NAMESPACE} namespace"
+    stored = [entry.obj for kind in kinds.RESOURCES for entry in cache.snapshot(kind.qualified)]
+    nodes = [entry.obj for entry in cache.snapshot(NODE.directory)]
+    try:
+        validate(new, stored, nodes)
+        if any(uses_frr(entry.obj) for entry in cache.snapshot(DEPLOYMENT.directory)):
+            validate_for_frr(new, stored, nodes)
+    except ConfigError as error:
+        return str(error)
+    return ""
 
 
 def ambiguity_warnings(objects: Objects, call: Call) -> tuple[str, ...]:

@@ -104,6 +104,11 @@ class Bucket:
         self._order = None
         return self._happened(Event(before, None, revision))
 
+    def replace(self, entries: dict[str, Entry]) -> None:
+        """Replace all objects without events; for a directory that has no watchers."""
+        self.entries = entries
+        self._order = None
+
     def _happened(self, event: Event) -> Event:
         self._remember(event)
         for deliver in self.watchers.of(event):

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
     from pathlib import Path
 
-    from podwire.agents.apiserver.upstream.egress_routes import Route
+    from podwire.agents.apiserver.upstream.egress_routes import OwnRoutes, Route
     from podwire.agents.apiserver.upstream.watched_objects import WatchedObjects
     from podwire.emulator.net.aio.relay import Stream
 
@@ -79,9 +79,17 @@ class EgressSockets(NamedTuple):
 class EgressProxy:
     """Connects the API server's CONNECT requests to their targets."""
 
-    def __init__(self, objects: WatchedObjects, token: str, ca: str, log: logging.Logger) -> None:
+    def __init__(
+        self,
+        objects: WatchedObjects,
+        token: str,
+        ca: str,
+        log: logging.Logger,
+        own_routes: OwnRoutes | None = None,
+    ) -> None:
         """``token`` is the kubelets' bearer token, and ``ca`` the path of their CA."""
         self._objects = objects
+        self._own_routes = own_routes or {}
         self._authorization = f"Bearer {token}"
         self._tls = kubelet_tls(ca)
         self._log = log
@@ -118,6 +126,8 @@ class EgressProxy:
             await asyncio.gather(*connections, return_exceptions=True)
 
     async def _cluster_route(self, host: str, port: int) -> Route:
+        if (own := self._own_routes.get((host, port))) is not None:
+            return own
         await self._objects.until_synced()
         find = functools.partial(cluster_route, self._objects, host, port)
         with contextlib.suppress(TimeoutError):

@@ -29,6 +29,10 @@ class Route(NamedTuple):
     tunnel: Endpoint | None = None
 
 
+# The routes to the control plane's own servers, by the host and port that the API server requests.
+OwnRoutes = dict[tuple[str, int], Route]
+
+
 def parse_connect(request_line: str) -> tuple[str, int]:
     """Return the host and port of ``CONNECT HOST:PORT HTTP/1.1``; raises StatusError 400."""
     match request_line.split(" "):

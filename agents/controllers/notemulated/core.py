@@ -1,6 +1,6 @@
 """Finds the annotations and objects that have no effect, and builds the Events about them; pure.
 
-Fields that have no effect come from the table in ``kube/fields``.  The built-in API server returns
+Fields that have no effect come from the table in ``kube/fields``.  The API server returns
 the same texts as warnings.
 """
 

@@ -8,8 +8,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 GATEWAY_GROUP: Final = "gateway.networking.k8s.io"
+# Marks the objects that Podwire has created in a real API server, or taken over there.
+BUILT_IN_LABEL: Final = "podwire.dev/built-in"
 NOT_ENFORCED: Final = "enforcement of this kind is not emulated on this pod network"
-_POLICY_GROUPS: Final = (
+POLICY_GROUPS: Final = (
     *("policy.networking.k8s.io", "cilium.io", "crd.antrea.io"),
     *("crd.projectcalico.org", "projectcalico.org"),
 )
@@ -17,7 +19,7 @@ _POLICY_GROUPS: Final = (
 
 def is_unenforced_policy(group: str, kind: str, own_groups: Collection[str] = ()) -> bool:
     """Return whether a kind is a policy outside the API groups of the cluster's pod network."""
-    return group in _POLICY_GROUPS and group not in own_groups and kind.endswith("Policy")
+    return group in POLICY_GROUPS and group not in own_groups and kind.endswith("Policy")
 
 
 def is_gateway_kind(group: str, kind: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.schema.builders import (
     OPAQUE,
@@ -35,7 +35,8 @@ def _set(item: Object) -> Object:
 
 _PORT: Final = number(1, 65535)
 _PRIORITY: Final = number(0, 1000)
-_CIDR: Final = checked({**TEXT, "maxLength": 43}, "isCIDR(self)", "Invalid CIDR format provided")
+_UNCHECKED_CIDR: Final = {**TEXT, "maxLength": 43}
+_CIDR: Final = checked(_UNCHECKED_CIDR, "isCIDR(self)", "Invalid CIDR format provided")
 _LABEL: Final = "[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?"
 _DOMAINS: Final = _set({**TEXT, "pattern": rf"^(\*\.)?({_LABEL}\.)+{_LABEL}\.?$"})
 _RANGE: Final = checked(
@@ -114,8 +115,17 @@ SCHEMAS: Final = {
 }
 
 
+def _without_cidr_rule(schema: Any) -> Any:
+    """Leave out ``isCIDR``, which Kubernetes 1.30 lacks; ``validation.py`` applies the rule."""
+    if schema == _CIDR:
+        return _UNCHECKED_CIDR
+    if isinstance(schema, dict):
+        return {key: _without_cidr_rule(value) for key, value in schema.items()}
+    return schema
+
+
 def _definition(resource: Resource) -> Object:
-    schema = SCHEMAS[resource.kind]
+    schema = _without_cidr_rule(SCHEMAS[resource.kind])
     columns = [
         {"name": each.capitalize(), "type": "string", "jsonPath": f".spec.{each}"}
         for each in ("tier", "priority")

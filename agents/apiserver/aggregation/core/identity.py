@@ -10,11 +10,13 @@ from __future__ import annotations
 import json
 import string
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
+
+from podwire.agents.apiserver.config import UserInfo
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.agents.apiserver.config import UserInfo
     from podwire.emulator.kube.apimachinery.objects import Object
 
 USER: Final = "X-Remote-User"
@@ -36,6 +38,23 @@ def user_headers(user: UserInfo) -> list[tuple[str, str]]:
     for key, values in user.extra:
         found += [(EXTRA + _escaped(key), value) for value in values]
     return found
+
+
+def user_of(headers: Iterable[tuple[str, str]]) -> UserInfo | None:
+    """Return the user that a front proxy's headers identify, or None."""
+    name = ""
+    groups: list[str] = []
+    extra: dict[str, tuple[str, ...]] = {}
+    for header, value in headers:
+        header = header.lower()
+        if header == USER.lower():
+            name = value
+        elif header == GROUP.lower():
+            groups.append(value)
+        elif header.startswith(EXTRA.lower()):
+            key = unquote(header[len(EXTRA) :])
+            extra[key] = (*extra.get(key, ()), value)
+    return UserInfo(name, tuple(groups), extra=tuple(extra.items())) if name else None
 
 
 def _escaped(key: str) -> str:

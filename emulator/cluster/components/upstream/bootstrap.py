@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.rbac.core.defaults import (
     AUTHENTICATED,
@@ -11,6 +11,8 @@ from podwire.agents.apiserver.rbac.core.defaults import (
     cluster_roles,
 )
 from podwire.agents.apiserver.registry.bootstrap import PERIOD_S, api_endpoints
+from podwire.agents.apiserver.upstream.extensions.core.definitions import storable
+from podwire.agents.apiserver.upstream.extensions.registration import release_fields
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.apimachinery.objects import is_true, items, name_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -20,13 +22,15 @@ from podwire.emulator.kube.client.resource import (
     DEFINITIONS,
     ENDPOINTS,
     ENDPOINTSLICES,
+    NAMESPACES,
     SERVICEACCOUNTS,
 )
 from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
+from podwire.emulator.kube.metallb.kinds import NAMESPACE as METALLB_NAMESPACE
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -110,12 +114,12 @@ async def write_definitions(client: RestClient, config: ApiServerConfig) -> None
     """Create the missing CustomResourceDefinitions; return when they are served."""
     wanted = (*config.definitions, *config.default_definitions, *METALLB_DEFINITIONS)
     for definition in wanted:
-        await _create(client, DEFINITIONS, _without_status(definition))
+        await _ensure(client, DEFINITIONS, storable(definition), ())
     for name in map(name_of, wanted):
-        await _until_established(client, name)
+        await release_fields(client, DEFINITIONS, await _until_established(client, name))
 
 
-async def _until_established(client: RestClient, name: str) -> None:
+async def _until_established(client: RestClient, name: str) -> Object:
     while True:
         definition = await client.get(DEFINITIONS, "", name)
         # One whose names a user's definition has taken must not keep the cluster from starting.
@@ -124,12 +128,13 @@ async def _until_established(client: RestClient, name: str) -> None:
             for each in items(definition, "status", "conditions")
         )
         if is_true(definition, "Established") or is_rejected:
-            return
+            return definition
         await asyncio.sleep(POLL_S)
 
 
-def _without_status(obj: Mapping[str, Any]) -> Object:
-    return {key: value for key, value in obj.items() if key != "status"}
+async def write_metallb_namespace(client: RestClient) -> None:
+    """Create it in advance: an object in a missing namespace never reaches a webhook."""
+    await _ensure(client, NAMESPACES, {"metadata": {"name": METALLB_NAMESPACE}}, ())
 
 
 async def write_endpoints(client: RestClient, config: ApiServerConfig) -> None:

@@ -51,6 +51,8 @@ def apiserver_flags(plan: ClusterPlan, files: Files) -> Flags:
         "allow-privileged": "true",
         "default-not-ready-toleration-seconds": spec.timings.evict_after_s,
         "default-unreachable-toleration-seconds": spec.timings.evict_after_s,
+        # Podwire's admission webhook requires a client certificate.
+        "admission-control-config-file": files.admission_config,
         **_etcd_flags(plan),
         **_authentication_flags(plan, files),
         **_authorization_flags(plan),

@@ -60,6 +60,16 @@ class Files:
         return self.credentials.directory / "egress-selector.json"
 
     @property
+    def admission_config(self) -> Path:
+        """The API server's AdmissionConfiguration, which names ``webhook_credentials``."""
+        return self.credentials.directory / "admission.json"
+
+    @property
+    def webhook_credentials(self) -> Path:
+        """The kubeconfig with the API server's certificate for Podwire's admission webhook."""
+        return self.credentials.directory / "admission-webhook.kubeconfig"
+
+    @property
     def volume_plugins(self) -> Path:
         """An empty directory; by default, the controller manager would create one in /usr."""
         return self.credentials.directory / "volume-plugins"

@@ -23,6 +23,7 @@ from podwire.emulator.cluster.components.controlplane import (
 )
 from podwire.emulator.cluster.components.system_pods import install
 from podwire.emulator.cluster.components.upstream import bootstrap, commands
+from podwire.emulator.cluster.components.upstream.extensions import create_extensions
 from podwire.emulator.cluster.components.upstream.files import egress_sockets, write_files
 from podwire.emulator.cluster.components.upstream.programs import Program
 from podwire.emulator.cluster.state.credentials import Credentials
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
+    from podwire.agents.apiserver.upstream.egress_routes import OwnRoutes
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
@@ -83,11 +85,14 @@ class _ControlPlane:
         plan, config, env = self._plan, self._config, self._env
         programs = find_server_programs(plan.spec.kubernetes)
         files = write_files(plan, self._credentials, self._start_token_webhook())
-        routed_objects = self._start_egress()
+        extensions = create_extensions(config.apiserver, env, self._client, files)
+        self._group.create_task(extensions.run(), name="upstream.extensions")
+        routed_objects = self._start_egress(extensions.routes)
 
         self._start_program(programs.apiserver, commands.apiserver_flags(plan, files))
         await bootstrap.until_serving(self._client)
         self._group.create_task(routed_objects.run(), name="upstream.routes")
+        await extensions.register()
         await self._write_first_objects()
         self._start_program(
             programs.controller_manager, commands.controller_manager_flags(plan, files)
@@ -116,11 +121,11 @@ class _ControlPlane:
         self._group.create_task(serving, name="upstream.tokens")
         return f"https://{host}:{listener.getsockname()[1]}"
 
-    def _start_egress(self) -> WatchedObjects:
+    def _start_egress(self, own_routes: OwnRoutes) -> WatchedObjects:
         """Return the objects by which the proxy routes; watch them once the API server is up."""
         api, log = self._config.apiserver, self._env.log
         objects = WatchedObjects(self._client, log)
-        proxy = EgressProxy(objects, api.kubelet_token, api.kubelet_ca, log)
+        proxy = EgressProxy(objects, api.kubelet_token, api.kubelet_ca, log, own_routes)
         self._group.create_task(proxy.run(egress_sockets(self._plan)), name="upstream.egress")
         return objects
 
@@ -137,6 +142,10 @@ class _ControlPlane:
         }
         for what, write in steps.items():
             await bootstrap.until_done(functools.partial(write, self._client, api), what, log)
+        # The start does not wait for this: a user's webhook for namespaces needs running nodes.
+        step = functools.partial(bootstrap.write_metallb_namespace, self._client)
+        creating = bootstrap.until_done(step, "the namespace for MetalLB's objects", log)
+        self._group.create_task(creating, name="upstream.metallb")
         keeping = bootstrap.keep_endpoints(self._client, api, log)
         self._group.create_task(keeping, name="upstream.endpoints")
 

@@ -29,7 +29,8 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
 from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
 from podwire.emulator.userland.dns.core.cluster import MAX_ALIASES
 
@@ -311,6 +312,9 @@ def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidenc
 def check_aliases(evidence: Evidence) -> Iterator[Finding]:
     """Yield the ExternalName Services that cannot resolve, for ``podwire diagnose``."""
     for service in evidence.all("Service"):
+        # Only the real API server uses that one, and does not resolve its name.
+        if dig(service, "metadata", "labels", BUILT_IN_LABEL):
+            continue
         finding = _broken_alias(service, evidence)
         # If the mistake is in a later alias of a chain, that one has its own finding.
         if finding and finding.subject == subject("Service", service):

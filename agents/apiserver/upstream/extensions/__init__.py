@@ -1,0 +1,17 @@
+"""Gives the real API server what the built-in one does beyond upstream.
+
+One TLS listener serves two things to the real API server, which shows the front proxy's client
+certificate:
+
+- ``aggregated.py`` serves ``metrics.k8s.io``, and each group of ``ApiServerConfig.storage_roots``,
+  as aggregated APIs.  The objects of such a group exist only under their program's keys in etcd, so
+  kubectl and the program share one copy, and nothing has to be synchronized.  The group's
+  CustomResourceDefinitions exist too, but only declare its kinds: an APIService takes precedence.
+- ``webhook.py`` is an admission webhook with MetalLB's validation, ``ApiServerConfig.admissions``
+  and the warnings of ``ApiServerConfig.not_emulated``.
+
+Both use the parts of a built-in API server (``assembly.py``).  Its store has only the storage roots
+(``root_store.py``); ``copies.py`` reads any other objects that a request needs from the real API
+server.  ``registration.py`` maintains the objects that direct the real API server to the listener,
+which ``core/`` describes.  ``daemon.py`` runs all of it.
+"""

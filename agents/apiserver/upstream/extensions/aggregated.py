@@ -1,0 +1,116 @@
+"""Serves the aggregated APIs: metrics, and the groups that are stored under a storage root.
+
+The real API server has authenticated and authorized each request.  It runs no admission for
+aggregated APIs, so the built-in handlers apply the cluster's webhooks, policies and quotas.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.admission.control import BINDINGS, MUTATING, VALIDATING
+from podwire.agents.apiserver.admission.core.request import GROUP as ADMISSION_GROUP
+from podwire.agents.apiserver.aggregation.core import identity
+from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.protocol.request import Request
+from podwire.agents.apiserver.upstream.extensions.core import webhooks
+from podwire.agents.apiserver.upstream.extensions.core.api_services import METRICS
+from podwire.agents.apiserver.upstream.extensions.core.paths import Target, target_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.status import no_such_path, unauthorized
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from aiohttp import web
+
+    from podwire.agents.apiserver.assembly import Assembly
+    from podwire.agents.apiserver.upstream.extensions.copies import Copies
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+_POLICIES: Final = "validatingadmissionpolicies"
+# The schemas are those of the CustomResourceDefinitions, which the real API server publishes.  It
+# logs an error each minute unless an aggregated API has these documents.
+_OPENAPI: Final = {
+    "/openapi/v2": {"swagger": "2.0", "info": {"title": "Podwire", "version": "v1"}, "paths": {}},
+    "/openapi/v3": {"paths": {}},
+}
+
+
+class AggregatedApis:
+    """Passes requests for its groups to the built-in API server's handlers."""
+
+    def __init__(self, parts: Assembly, copies: Copies, stored_groups: Collection[str]) -> None:
+        self._parts = parts
+        self._copies = copies
+        self._stored_groups = stored_groups
+
+    async def serve(self, http: web.BaseRequest) -> web.StreamResponse:
+        """Serve a request that the real API server forwards; raises StatusError."""
+        if http.path in _OPENAPI:
+            return respond(_OPENAPI[http.path])
+        target = target_of(http.path)
+        if target is None or target.group not in (METRICS.group, *self._stored_groups):
+            raise no_such_path()
+        # The built-in server's own protocols are upgrades, at any path.
+        if "Upgrade" in http.headers:
+            raise no_such_path()
+        user = identity.user_of(http.headers.items())
+        if user is None:
+            raise unauthorized()
+
+        request = Request.from_http(http)
+        is_read = http.method in ("GET", "HEAD")
+        if not target.plural or (is_read and target.group != METRICS.group):
+            return await self._parts.handler.handle(request, user)
+        with self._copies.kept():
+            if target.group == METRICS.group:
+                await self._fetch_measured(target)
+            else:
+                await asyncio.gather(self._fetch_namespace(target), self._fetch_admission(target))
+            return await self._parts.handler.handle(request, user)
+
+    def _core(self, plural: str) -> ResourceType:
+        return self._parts.registry.get("", "v1", plural)
+
+    async def _fetch_measured(self, target: Target) -> None:
+        await self._copies.fetch(self._core("nodes"))
+        if target.plural == "pods":
+            await self._copies.fetch(self._core("pods"), target.namespace, target.name)
+
+    async def _fetch_namespace(self, target: Target) -> None:
+        if target.namespace:
+            await asyncio.gather(
+                self._copies.fetch(self._core("namespaces"), name=target.namespace),
+                self._copies.fetch(self._core("resourcequotas"), target.namespace),
+            )
+
+    async def _fetch_admission(self, target: Target) -> None:
+        """Copy the webhooks and policies, and the objects that they need for the target's group."""
+        mutating, validating, policies, _ = await asyncio.gather(
+            *map(self._fetch_configurations, (MUTATING, VALIDATING, _POLICIES, BINDINGS))
+        )
+        needed = [kind for policy in policies for kind in self._parameter_kinds(policy)]
+        if any(webhooks.may_match(each, target.group) for each in (*mutating, *validating)):
+            # A kubelet forwards the call to an endpoint of the webhook's Service.
+            needed += map(self._core, ("services", "endpoints", "nodes", "pods"))
+        await asyncio.gather(*map(self._copies.fetch, needed))
+
+    async def _fetch_configurations(self, plural: str) -> list[Object]:
+        resource = self._parts.registry.get(ADMISSION_GROUP, "v1", plural)
+
+        def is_of_user(obj: Object) -> bool:
+            return (plural, name_of(obj)) != (VALIDATING, webhooks.CONFIGURATION)
+
+        return await self._copies.fetch(resource, wanted=is_of_user)
+
+    def _parameter_kinds(self, policy: Object) -> list[ResourceType]:
+        """Return the kind of a policy's parameters, if the real API server stores them."""
+        wanted = dig(policy, "spec", "paramKind") or {}
+        group, _, version = str(wanted.get("apiVersion")).rpartition("/")
+        if group in self._stored_groups:
+            return []
+        resources = self._parts.registry.resources(group, version)
+        return [each for each in resources if each.kind == wanted.get("kind")]

@@ -1,0 +1,1 @@
+"""The objects that register the extensions with the real API server; pure."""

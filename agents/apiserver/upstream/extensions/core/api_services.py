@@ -1,0 +1,68 @@
+"""The APIServices of the aggregated APIs, and the Service that they refer to."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.aggregation.core.groups import MANAGED, Served
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+# With the priorities of metrics-server's manifest.
+METRICS: Final = Served("metrics.k8s.io", "v1beta1", 100, 100)
+NAMESPACE: Final = "kube-system"
+SERVICE: Final = "podwire-extensions"
+# No name server resolves it: the egress proxy connects it to the listener, without any node.
+HOST: Final = "extensions.podwire.invalid"
+PORT: Final = 443
+# The real API server reads an aggregated API's resources again when its APIService changes.
+RESOURCES_ANNOTATION: Final = "podwire.dev/resources"
+
+
+def service() -> Object:
+    """Return the Service; being an ExternalName, it needs no endpoints to be available."""
+    return {
+        "metadata": {"name": SERVICE, "namespace": NAMESPACE},
+        "spec": {"type": "ExternalName", "externalName": HOST},
+    }
+
+
+def redirection(name: str) -> Object:
+    """Return the fields that direct an APIService to the listener; None marks an absent field.
+
+    The connection never leaves the control plane's process, so there is no server to verify.
+    """
+    return {
+        # The real API server would otherwise restore the APIService that it has created.
+        "metadata": {"name": name, "labels": {MANAGED: None}},
+        "spec": {
+            "service": {"namespace": NAMESPACE, "name": SERVICE, "port": PORT},
+            "insecureSkipTLSVerify": True,
+            "caBundle": None,
+        },
+    }
+
+
+def api_service(served: Served, plurals: Iterable[str] = ()) -> Object:
+    """Return the APIService of a group and version with these resources."""
+    obj = redirection(served.name)
+    if listed := ",".join(sorted(plurals)):
+        obj["metadata"]["annotations"] = {RESOURCES_ANNOTATION: listed}
+    obj["spec"] |= {
+        "group": served.group,
+        "version": served.version,
+        "groupPriorityMinimum": served.group_priority,
+        "versionPriority": served.version_priority,
+    }
+    return obj
+
+
+def metrics_reader() -> Object:
+    """Return the ClusterRole that adds metrics to the roles view, edit and admin."""
+    roles = ("view", "edit", "admin")
+    labels = {f"rbac.authorization.k8s.io/aggregate-to-{role}": "true" for role in roles}
+    rule = {"apiGroups": [METRICS.group], "resources": ["nodes", "pods"], "verbs": ["get", "list"]}
+    return {"metadata": {"name": "podwire:metrics-reader", "labels": labels}, "rules": [rule]}

@@ -1,0 +1,394 @@
+"""Calico's kinds, MetalLB's, metrics and warnings under the real API server, with kubectl."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+import pytest
+
+from podwire.agents.calico.resources import crds
+from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
+from tests.support.harness import Podwire, wait_for
+from tests.support.upstream import server_directory
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.harness import Done
+
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+
+CALICO = "crd.projectcalico.org"
+METRICS = "v1beta1.metrics.k8s.io"
+WEB = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {nodeName: node-1, terminationGracePeriodSeconds: 1, containers: [{name: web, image: nginx}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: client}
+spec:
+  nodeName: node-0
+  terminationGracePeriodSeconds: 1
+  containers: [{name: client, image: busybox, command: [sleep, infinity]}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}
+"""
+
+
+@contextlib.contextmanager
+def running(**fields: Any) -> Iterator[Podwire]:
+    """Run a cluster with these fields of the cluster file."""
+    home = Path(tempfile.mkdtemp(prefix="pw-"))
+    podwire, file = Podwire(home, f"ext{os.getpid()}-{home.name[-4:].encode().hex()}"), home / "c"
+    file.write_text(json.dumps({"apiVersion": "podwire.dev/v1alpha1", "kind": "Cluster", **fields}))
+    try:
+        directory = str(server_directory())
+        podwire.podwire("up", str(file), "--detach", "--with-parent", "--kubernetes", directory)
+        podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+        yield podwire
+    finally:
+        podwire.podwire("down", check=False)
+        shutil.rmtree(home, ignore_errors=True)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Podwire]:
+    network = {"type": "calico"}
+    with running(nodes=2, racks=2, clients=1, rbac=True, network=network) as podwire:
+        yield podwire
+
+
+def apply(cluster: Podwire, manifest: Any, *options: str, check: bool = True) -> Done:
+    text = manifest if isinstance(manifest, str) else json.dumps(manifest)
+    return cluster.kubectl("apply", "-f", "-", *options, stdin=text, check=check)
+
+
+def resource(api_version: str, kind: str, name: str, spec: Any, **metadata: Any) -> dict[str, Any]:
+    metadata["name"] = name
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+
+
+def network_set(name: str, kind: str = "GlobalNetworkSet", **metadata: Any) -> dict[str, Any]:
+    return resource(f"{CALICO}/v1", kind, name, {"nets": ["192.0.2.0/24"]}, **metadata)
+
+
+def metallb(kind: str, name: str, spec: Any) -> dict[str, Any]:
+    return resource("metallb.io/v1beta1", kind, name, spec, namespace="metallb-system")
+
+
+def in_datastore(cluster: Podwire, *words: str) -> list[str]:
+    listed = json.loads(cluster.podwire("calicoctl", "get", *words, "-o", "json").out)
+    return [each["metadata"]["name"] for each in listed["items"]]
+
+
+def new_namespace(cluster: Podwire, name: str) -> tuple[str, str]:
+    """Create a namespace, and return kubectl's options for it once it accepts pods."""
+    cluster.kubectl("create", "namespace", name)
+    cluster.kubectl("-n", name, "wait", "--for=create", "serviceaccount/default")
+    return "-n", name
+
+
+def start_web(cluster: Podwire, namespace: str) -> tuple[str, str]:
+    here = new_namespace(cluster, namespace)
+    apply(cluster, WEB, *here)
+    cluster.kubectl(*here, "wait", "--for=condition=Ready", "pods", "--all", "--timeout=60s")
+    return here
+
+
+def until_served_to_client(cluster: Podwire, here: tuple[str, str], prefix: str) -> None:
+    """Wait until the Service web has an address with this prefix, which the client reaches."""
+    query = ("get", "service/web", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+    wait_for("an address", lambda: cluster.kubectl(*here, *query).out.startswith(prefix))
+    curl = ("curl", "-sm", "2", cluster.kubectl(*here, *query).out)
+    wait_for("a response", lambda: "nginx" in cluster.node("client-0", *curl, check=False).out)
+
+
+def test_a_watch_of_kubectl_sees_what_calicoctl_writes(cluster: Podwire) -> None:
+    apply(cluster, network_set("watched"))
+    argv = ["kubectl", "get", "globalnetworkset/watched", "-w", "--output-watch-events"]
+    with subprocess.Popen(
+        [*argv, "--no-headers", "--request-timeout=60s"],
+        env=cluster.env,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as watch:
+        assert watch.stdout is not None
+        try:
+            assert watch.stdout.readline().startswith("ADDED")
+            cluster.podwire("calicoctl", "delete", "globalnetworkset", "watched")
+            assert watch.stdout.readline().startswith("DELETED")
+        finally:
+            watch.kill()
+
+
+def test_policies_of_both_kinds_are_enforced(cluster: Podwire) -> None:
+    here = start_web(cluster, "policies")
+    address = cluster.kubectl(*here, "get", "pod/web", "-o", "jsonpath={.status.podIP}").out
+
+    def is_delivered() -> bool:
+        return not cluster.podwire("trace", *here, "client", f"{address}:80", check=False).code
+
+    subject = {"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": "policies"}}}
+    denial = {"action": "Deny", "from": [{"namespaces": {}}]}
+    policies = [
+        resource(f"{CALICO}/v1", "NetworkPolicy", "deny", {"types": ["Ingress"]}),
+        resource(
+            "policy.networking.k8s.io/v1alpha2",
+            "ClusterNetworkPolicy",
+            "deny",
+            {"tier": "Admin", "priority": 1, "subject": subject, "ingress": [denial]},
+        ),
+    ]
+    for policy in policies:
+        wait_for("delivery", is_delivered)
+        apply(cluster, policy, *here, "--server-side")
+        wait_for(f"the {policy['kind']}", lambda: not is_delivered())
+        cluster.kubectl("delete", *here, "-f", "-", stdin=json.dumps(policy))
+    wait_for("delivery", is_delivered)
+    cluster.kubectl("delete", "namespace", "policies")
+
+
+def test_calico_announces_a_load_balancer_to_the_racks(cluster: Podwire) -> None:
+    here = start_web(cluster, "balanced")
+    until_served_to_client(cluster, here, "198.51.100.")
+    assert cluster.podwire("diagnose").code == 0
+    cluster.kubectl("delete", "namespace", "balanced")
+
+
+def test_objects_are_deleted_with_their_owner_and_their_namespace(cluster: Podwire) -> None:
+    here = new_namespace(cluster, "owned")
+    uid = cluster.kubectl(*here, "create", "configmap", "owner", "-o", "jsonpath={.metadata.uid}")
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid.out}
+    apply(cluster, network_set("dependent", "NetworkSet", ownerReferences=[owner]), *here)
+    apply(cluster, network_set("free", "NetworkSet"), *here)
+    cluster.kubectl(*here, "delete", "configmap/owner")
+    wait_for("the collector", lambda: in_datastore(cluster, "networksets", *here) == ["free"])
+    cluster.kubectl("delete", "namespace", "owned")
+    assert in_datastore(cluster, "networksets", *here) == []
+    rejected = apply(cluster, network_set("late", "NetworkSet"), *here, check=False)
+    assert 'namespaces "owned" not found' in rejected.err
+
+
+def test_roles_policies_and_quotas_apply_to_calicos_kinds(cluster: Podwire) -> None:
+    here = new_namespace(cluster, "guarded")
+    as_ann = (*here, "--as", "ann")
+    own = network_set("own", "NetworkSet")
+    assert "Forbidden" in apply(cluster, own, *as_ann, check=False).err
+    cluster.kubectl(*here, "create", "role", "sets", "--verb=*", f"--resource=networksets.{CALICO}")
+    cluster.kubectl(*here, "create", "rolebinding", "sets", "--role=sets", "--user=ann")
+    wait_for("the binding", lambda: not apply(cluster, own, *as_ann, check=False).code)
+
+    cluster.kubectl(*here, "create", "configmap", "barred", "--from-literal=user=ann")
+    rule = {"apiGroups": [CALICO], "apiVersions": ["*"], "resources": ["networksets"]}
+    policy = {
+        "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+        "matchConstraints": {"resourceRules": [rule | {"operations": ["CREATE"]}]},
+        "validations": [{"expression": "request.userInfo.username != params.data.user"}],
+    }
+    binding = {
+        "policyName": "barred",
+        "validationActions": ["Deny"],
+        "paramRef": {"name": "barred", "parameterNotFoundAction": "Allow"},
+    }
+    version = "admissionregistration.k8s.io/v1"
+    apply(cluster, resource(version, "ValidatingAdmissionPolicy", "barred", policy))
+    apply(cluster, resource(version, "ValidatingAdmissionPolicyBinding", "barred", binding))
+    second = network_set("second", "NetworkSet")
+    assert "ValidatingAdmissionPolicy 'barred'" in apply(cluster, second, *as_ann, check=False).err
+
+    cluster.kubectl(*here, "create", "quota", "sets", f"--hard=count/networksets.{CALICO}=1")
+    assert "exceeded quota" in apply(cluster, second, *here, check=False).err
+
+
+def test_a_users_webhook_is_called_for_calicos_kinds(cluster: Podwire) -> None:
+    rule = {"apiGroups": [CALICO], "apiVersions": ["*"], "operations": ["CREATE"]}
+    hook = {
+        "name": "sets.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "nobody"}},
+        "rules": [rule | {"resources": ["globalnetworksets"]}],
+    }
+    cluster.kubectl("create", "service", "clusterip", "nobody", "--tcp=443")
+    configuration = {
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": "sets"},
+        "webhooks": [hook],
+    }
+    apply(cluster, configuration)
+    rejected = apply(cluster, network_set("hooked"), check=False)
+    cluster.kubectl("delete", "validatingwebhookconfiguration/sets", "service/nobody")
+    assert 'no endpoints available for service "nobody"' in rejected.err
+
+
+def test_a_users_definitions_replace_add_and_remove_kinds(cluster: Podwire) -> None:
+    apply(cluster, network_set("kept"))
+    replacement = crds.definition("GlobalNetworkSet")
+    replacement["spec"]["names"]["shortNames"] = ["gns"]
+    replacement["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = "Mine."
+    apply(cluster, replacement, "--server-side")
+    wait_for("the short name", lambda: "gns" in cluster.kubectl("api-resources").out)
+    assert "kept" in cluster.kubectl("get", "gns").out
+
+    added = crds.definition("GlobalNetworkSet")
+    added["metadata"]["name"] = f"caliconodestatuses.{CALICO}"
+    added["spec"]["names"] = {"kind": "CalicoNodeStatus", "plural": "caliconodestatuses"}
+    apply(cluster, added)
+    wait_for("the new kind", lambda: "caliconodestatuses" in cluster.kubectl("api-resources").out)
+    assert "No resources" in cluster.kubectl("get", "caliconodestatuses").err
+
+    cluster.kubectl("delete", f"crd/globalnetworksets.{CALICO}")
+    wait_for("its objects", lambda: in_datastore(cluster, "globalnetworksets") == [])
+    apply(cluster, network_set("still-served"))
+
+
+def test_no_write_is_lost_while_the_api_service_is_missing(cluster: Podwire) -> None:
+    for number in range(3):
+        name = f"during-{number}"
+        cluster.kubectl("delete", "apiservice", f"v1.{CALICO}", "--wait=false")
+        reservation = resource(f"{CALICO}/v1", "IPReservation", name, {"reservedCIDRs": []})
+        wait_for("a write", lambda obj=reservation: not apply(cluster, obj, check=False).code)
+        assert name in in_datastore(cluster, "ipreservations")
+
+
+def test_the_listener_serves_only_the_api_server(cluster: Podwire) -> None:
+    configuration = cluster.get("validatingwebhookconfiguration", "podwire")
+    url = urlsplit(configuration["webhooks"][0]["clientConfig"]["url"])
+    pki = Path(cluster.home, cluster.name, "pki")
+
+    def status(certificate: str) -> int:
+        context = ssl.create_default_context(cafile=pki / "ca.crt")
+        if certificate:
+            context.load_cert_chain(pki / f"{certificate}.crt", pki / f"{certificate}.key")
+        connection = http.client.HTTPSConnection(url.netloc, timeout=60, context=context)
+        with contextlib.closing(connection):
+            connection.request("GET", f"/apis/{CALICO}/v1/ippools", headers={"X-Remote-User": "a"})
+            return connection.getresponse().status
+
+    assert (status("front-proxy-client"), status("")) == (200, 401)
+    with pytest.raises((ssl.SSLError, ConnectionError)):
+        status("admin")
+
+
+def test_the_apis_need_no_node_and_survive_a_restart(cluster: Podwire) -> None:
+    here = new_namespace(cluster, "alone")
+    apply(cluster, network_set("before", "NetworkSet"), *here)
+    cluster.podwire("crash", "controlplane")
+    cluster.podwire("calicoctl", "delete", "networkset", "before", *here)
+    cluster.podwire("heal")
+    for node in ("node-0", "node-1"):
+        cluster.podwire("crash", node)
+    try:
+        apply(cluster, network_set("after", "NetworkSet"), *here)
+        listed = cluster.kubectl(*here, "get", "networksets", "-o", "name").out
+        assert listed == f"networkset.{CALICO}/after\n"
+        assert cluster.kubectl("api-resources").err == ""
+        cluster.kubectl("delete", "namespace", "alone", "--timeout=60s")
+    finally:
+        cluster.podwire("heal")
+
+
+def test_the_real_autoscaler_reads_metrics(cluster: Podwire) -> None:
+    here = new_namespace(cluster, "scaled")
+    container = {"name": "web", "image": "nginx", "resources": {"requests": {"memory": "1Ki"}}}
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+    spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+    apply(cluster, resource("apps/v1", "Deployment", "web", spec), *here)
+    wait_for("metrics", lambda: "web-" in cluster.kubectl(*here, "top", "pods", check=False).out)
+    target = {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 50}}
+    scaling = {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        "maxReplicas": 2,
+        "metrics": [{"type": "Resource", "resource": target}],
+    }
+    apply(cluster, resource("autoscaling/v2", "HorizontalPodAutoscaler", "web", scaling), *here)
+    scaled = "--for=jsonpath={.spec.replicas}=2"
+    cluster.kubectl(*here, "wait", scaled, "deployment/web", "--timeout=60s")
+
+    cluster.kubectl(*here, "create", "rolebinding", "view", "--clusterrole=view", "--user=ann")
+    as_viewer = (*here, "--as", "ann", "top", "pods")
+    wait_for("the role", lambda: "web-" in cluster.kubectl(*as_viewer, check=False).out)
+
+
+def _installed_peers() -> dict[str, Any]:
+    """Return a definition like MetalLB's own, with an older version and a conversion webhook."""
+    spec = json.loads(json.dumps(METALLB_DEFINITIONS[-1]["spec"]))
+    spec["versions"].append(spec["versions"][0] | {"name": "v1beta1", "storage": False})
+    service = {"name": "metallb-webhook-service", "namespace": "metallb-system"}
+    webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}}
+    spec["conversion"] = {"strategy": "Webhook", "webhook": webhook}
+    name = "bgppeers.metallb.io"
+    return resource("apiextensions.k8s.io/v1", "CustomResourceDefinition", name, spec)
+
+
+_METALLBS_WEBHOOK = """\
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: metallb-webhook-configuration}
+webhooks:
+- name: ipaddresspoolvalidationwebhook.metallb.io
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {service: {name: metallb-webhook-service, namespace: metallb-system}}
+  rules: [{apiGroups: [metallb.io], apiVersions: ["*"], operations: ["*"], resources: ["*"]}]
+"""
+
+
+def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
+    with running(nodes=2, clients=1, addons={"metrics": False}) as cluster:
+        here = start_web(cluster, "flat")
+        until_served_to_client(cluster, here, "172.17.7.")
+
+        # Applied twice, as by an upgrade: the control plane's changes must cause no conflict.
+        for number in (5, 6):
+            apply(cluster, _installed_peers(), "--server-side")
+            apply(cluster, _METALLBS_WEBHOOK, "--server-side")
+            pool = metallb("IPAddressPool", "own", {"addresses": [f"172.17.{number}.8/29"]})
+            wait_for("the pool", lambda pool=pool: not apply(cluster, pool, check=False).code)
+            peer = metallb("BGPPeer", "old", {"myASN": 1, "peerASN": 2, "peerAddress": "10.9.9.9"})
+            wait_for("the peer", lambda peer=peer: not apply(cluster, peer, check=False).code)
+        apply(cluster, metallb("L2Advertisement", "own", {}))
+        until_served_to_client(cluster, here, "172.17.6.")
+
+        assert "Metrics API not available" in cluster.kubectl("top", "nodes", check=False).err
+        spec = {
+            "group": "metrics.k8s.io",
+            "version": "v1beta1",
+            "groupPriorityMinimum": 100,
+            "versionPriority": 100,
+            "insecureSkipTLSVerify": True,
+            "service": {"namespace": "kube-system", "name": "metrics-server"},
+        }
+        for _ in range(2):
+            registration = resource("apiregistration.k8s.io/v1", "APIService", METRICS, spec)
+            apply(cluster, registration, "--server-side")
+            wait_for("top", lambda: "node-1" in cluster.kubectl("top", "nodes", check=False).out)
+        cluster.kubectl("delete", "apiservice", METRICS)
+        cluster.kubectl("delete", "namespace", "flat", "--timeout=60s")
+        assert METRICS not in cluster.kubectl("get", "apiservices").out
+
+
+def test_the_speaker_announces_a_users_pool_by_bgp() -> None:
+    with running(nodes=2, racks=1, clients=1, rbac=True) as cluster:
+        here = start_web(cluster, "routed")
+        until_served_to_client(cluster, here, "198.51.100.")
+        apply(cluster, metallb("IPAddressPool", "own", {"addresses": ["192.0.2.8/29"]}))
+        apply(cluster, metallb("BGPAdvertisement", "own", {}))
+        until_served_to_client(cluster, here, "192.0.2.")
