@@ -4,12 +4,16 @@ A request through a proxy uses two connections, and the client's probes test onl
 *leg* is the second one: from one replica of the proxy to one backend Service.  The legs of a
 Gateway follow from its objects; an Ingress controller reports its own.  Each leg is probed with the
 proxy as the client, until one has a failure that the proxy's retries do not hide.
+
+If all legs work, they may still be too slow for the timeout of a Gateway's rule, so they are probed
+again with no more patience than that.  A failure on the path to a mirror is only a note.
 """
 
 from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished
@@ -30,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.host.control.node_messages import Backend as IngressBackend
     from podwire.emulator.kube.gateway.references import Backend
+    from podwire.emulator.kube.gateway.timeout_reasons import TimeLimit
 
 # Pairs of a proxy's replica and a backend.
 MAX_LEGS: Final = 32
@@ -45,6 +50,13 @@ class _Leg(NamedTuple):
     connect_s: float
     share: float = 1.0
     decision: Decision | None = None
+    # The longest round trip to an endpoint, once it is measured.
+    round_trip_s: float = 0.0
+
+    @property
+    def time_limit(self) -> TimeLimit | None:
+        """The timeout of the Gateway's rule, if it has one."""
+        return self.decision.time_limit if self.decision else None
 
 
 async def with_backend(prober: Prober, target: Target, attempt: Attempt) -> Attempt:
@@ -74,20 +86,25 @@ async def _with_failed_leg(
     if len(legs) > MAX_LEGS:
         prober.notes.append(f"only {MAX_LEGS} of {len(legs)} paths to backends were tried")
     options = prober.options._replace(insecure=True)
+    working = []
     for index, leg in enumerate(legs[:MAX_LEGS]):
         proxy_prober = Prober(prober.sender.of_client(leg.proxy), prober.targets, options)
         onward = await proxy_prober.attempt(leg.backend)
         prober.notes += proxy_prober.notes
         if not onward.share:
+            round_trips = [connect.round_trip_s or 0.0 for connect in onward.made_for("connect")]
+            working.append(leg._replace(round_trip_s=max(round_trips, default=0.0)))
             continue
         failures = [exchange for exchange in onward.exchanges if exchange.failed]
-        if not request.failed and _is_hidden(onward, leg.connect_s):
+        if not request.failed and _is_hidden(onward, leg):
             prober.notes.append(
                 f"{leg.proxy.label} gets no response from {failures[0].endpoint} of Service "
                 f"{leg.backend.destination.name}, and retries with another endpoint"
             )
             continue
         prober.probes += proxy_prober.probes
+        if leg.time_limit and _has_timed_out(request) and failures[0].result == "timeout":
+            prober.notes.append(leg.time_limit.note)
         # The replicas before this one work, and the others are assumed to be like it.
         failing_replicas = _count_replicas(leg, legs[index:])
         share = leg.share * onward.share * failing_replicas / _count_replicas(leg, legs)
@@ -99,7 +116,56 @@ async def _with_failed_leg(
             backend=replace(onward, client=leg.proxy.of_version(version_of(failures[0].address))),
             share=share,
         )
+    return await _with_exceeded_limit(prober, attempt, request, working)
+
+
+def _has_timed_out(request: Exchange) -> bool:
+    return request.http_status == HTTPStatus.GATEWAY_TIMEOUT
+
+
+async def _with_exceeded_limit(
+    prober: Prober, attempt: Attempt, request: Exchange, legs: Sequence[_Leg]
+) -> Attempt:
+    """Name a rule's timeout as the cause if one of the working legs is too slow for it."""
+    if request.failed and not _has_timed_out(request):
+        is_broken_off = request.result == "http-error" and not request.http_status
+        if is_broken_off:
+            prober.notes += [leg.time_limit.note for leg in legs if leg.time_limit]
+        return attempt
+    for leg in legs:
+        if leg.decision is None or leg.time_limit is None:
+            continue
+        alternatives = [other for other in legs if other.url == leg.url]
+        # Without a choice of endpoints, the real request has already tested the timeout.
+        has_choice = len(alternatives) > 1 or len(leg.backend.servers) > 1
+        slow_share = float(_has_timed_out(request))
+        if has_choice:
+            slow_share = await _slow_share(prober, leg, leg.time_limit.seconds)
+        if not slow_share:
+            continue
+        service = f"Service {leg.backend.destination.name}"
+        decision = leg.decision._replace(
+            reason=leg.time_limit.why_exceeded(service, leg.round_trip_s),
+            status=HTTPStatus.GATEWAY_TIMEOUT.value,
+            # The other replicas of the proxy are assumed to be like this one.
+            share=leg.share * slow_share,
+        )
+        attempt = replace(attempt, destination=leg.url, decision=decision, proxy=leg.proxy)
+        return _as_failure(prober, attempt, request, decision)
     return attempt
+
+
+async def _slow_share(prober: Prober, leg: _Leg, limit_s: float) -> float:
+    """Return the share of a working leg's requests that take longer than a limit."""
+    if limit_s >= (prober.options.timeout_s or PATIENT_TIMEOUT_S):
+        return 0.0
+    options = prober.options._replace(timeout_s=limit_s)
+    hurried = Prober(prober.sender.of_client(leg.proxy), prober.targets, options)
+    onward = await hurried.attempt(leg.backend)
+    for exchange in onward.exchanges:
+        if exchange.result == "timeout" and exchange.purpose != "full-size":
+            return onward.share
+    return 0.0
 
 
 def _count_replicas(leg: _Leg, legs: Sequence[_Leg]) -> int:
@@ -107,14 +173,17 @@ def _count_replicas(leg: _Leg, legs: Sequence[_Leg]) -> int:
     return len([other for other in legs if (other.url, other.backend) == (leg.url, leg.backend)])
 
 
-def _is_hidden(onward: Attempt, connect_s: float) -> bool:
-    """Return whether a proxy finds a working endpoint before its client gives up."""
+def _is_hidden(onward: Attempt, leg: _Leg) -> bool:
+    """Return whether a proxy finds a working endpoint before it or its client gives up."""
+    connect_s = leg.connect_s
     failed = [exchange for exchange in onward.exchanges if exchange.failed]
     timeouts = [exchange for exchange in failed if exchange.result == "timeout"]
     # A proxy retries only connections that it cannot open.
     has_error_response = any(exchange.http_status for exchange in failed)
     hangs_after_connect = any(exchange.purpose != "connect" for exchange in timeouts)
     if has_error_response or hangs_after_connect or not connect_s:
+        return False
+    if leg.time_limit and not leg.time_limit.allows_retries(len(timeouts), connect_s):
         return False
     working = {exchange.endpoint for exchange in onward.exchanges}
     working -= {exchange.endpoint for exchange in failed}
@@ -136,6 +205,7 @@ async def _at_gateway(
         return attempt, []
     is_tls_error = request.result == "tls-error"
     legs: dict[object, _Leg] = {}
+    mirrors: dict[tuple[Client, Backend], None] = {}
     for connect in attempt.made_for("connect"):
         proxy = None
         for url in urls:
@@ -144,6 +214,7 @@ async def _at_gateway(
             if decision is None:
                 continue
             proxy = proxy or await _receiver(prober, connect)
+            prober.notes += decision.notes
             if decision.applies(request.http_status, is_tls_error=is_tls_error):
                 attempt = replace(attempt, destination=url, decision=decision, proxy=proxy)
                 return _as_failure(prober, attempt, request, decision), []
@@ -151,10 +222,30 @@ async def _at_gateway(
             if attempt.decision is None and not decision.reason and not is_tls_error:
                 attempt = replace(attempt, decision=decision, proxy=proxy)
             for backend, share in decision.backends:
-                target = _gateway_backend(decision, backend, proxy)
+                target = _gateway_backend(backend, proxy, decision.request_for(backend))
                 leg = _Leg(url, proxy, target, decision.connect_s, share, decision)
-                legs.setdefault((proxy, backend.namespace, backend.name, backend.port), leg)
+                limit_s = decision.time_limit and decision.time_limit.seconds
+                key = proxy, backend.namespace, backend.name, backend.port, limit_s
+                legs.setdefault(key, leg)
+            mirrors.update(dict.fromkeys((proxy, backend) for backend in decision.mirrors))
+    if not is_tls_error:
+        await _probe_mirrors(prober, [*mirrors])
     return attempt, list(legs.values())
+
+
+async def _probe_mirrors(prober: Prober, mirrors: Sequence[tuple[Client, Backend]]) -> None:
+    """Add a note for each mirror to which a proxy cannot connect."""
+    if len(mirrors) > MAX_LEGS:
+        prober.notes.append(f"only {MAX_LEGS} of {len(mirrors)} paths to mirrors were tried")
+    for proxy, backend in mirrors[:MAX_LEGS]:
+        proxy_prober = Prober(prober.sender.of_client(proxy), prober.targets, prober.options)
+        onward = await proxy_prober.attempt(_gateway_backend(backend, proxy, sent=None))
+        failures = [exchange for exchange in onward.exchanges if exchange.failed]
+        if onward.share and failures:
+            prober.notes.append(
+                f"{proxy.label} cannot send copies to {failures[0].receiver[0]} of the mirror "
+                f"Service {backend.name} ({failures[0].text}); clients are not affected"
+            )
 
 
 async def _receiver(prober: Prober, connect: Exchange) -> Client:
@@ -175,7 +266,7 @@ async def _receiver(prober: Prober, connect: Exchange) -> Client:
     return Client(node, node or prober.sender.client.node, address, addresses=(address,))
 
 
-def _gateway_backend(decision: Decision, backend: Backend, proxy: Client) -> Target:
+def _gateway_backend(backend: Backend, proxy: Client, sent: Request | None) -> Target:
     """Return the endpoints of a backend that a proxy can reach, with the request that it sends."""
     destination = Destination(
         label=backend.name,
@@ -186,7 +277,7 @@ def _gateway_backend(decision: Decision, backend: Backend, proxy: Client) -> Tar
         name=backend.name,
         namespace=backend.namespace,
     )
-    if sent := decision.request:
+    if sent is not None:
         destination = destination._replace(host=sent.host, scheme="http", path=sent.target)
     versions = set(map(version_of, proxy.addresses))
     servers = tuple((ip, port) for ip, port in backend.endpoints if version_of(ip) in versions)

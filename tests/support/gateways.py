@@ -48,6 +48,25 @@ def filter_of(kind: str, **settings: Any) -> Object:
     return {"type": kind, field: settings}
 
 
+def mirror(service: str, **settings: Any) -> Object:
+    return filter_of("RequestMirror", backendRef=backend(service), **settings)
+
+
+def modifier(direction: str, *, remove: Any = (), add: Any = None, **to_set: str) -> Object:
+    """Return a header modifier; ``direction`` is "Request" or "Response"."""
+    lists = {"set": to_set, "add": add or {}}
+    entries = {
+        field: [{"name": name, "value": value} for name, value in pairs.items()]
+        for field, pairs in lists.items()
+    }
+    return filter_of(f"{direction}HeaderModifier", **entries, remove=[*remove])
+
+
+def regex(value: str, **name: str) -> Object:
+    """Return the condition for a path or, with a ``name``, for a header or a parameter."""
+    return {"type": "RegularExpression", "value": value, **name}
+
+
 def grant(namespace: str, source: str, target: str, **more: Any) -> Object:
     """Let objects of the kind ``source`` in the default namespace refer to the kind ``target``."""
     sources = [{"group": GROUP, "kind": source, "namespace": "default"}]

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.controllers.gateway.core.classes import gateway_class, plan_class
+from podwire.agents.controllers.gateway.core.classes import gateway_class, plan_class, plan_features
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, NAMESPACES, SERVICEACCOUNTS, SERVICES
 from podwire.emulator.kube.gateway import kinds
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.agents.controllers.gateway.reconciler import Reconciler
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The keys of the work queue: one for the first reconciliation, and one for every change.
 _START: Final = "start"
@@ -34,6 +39,8 @@ class GatewayLoop:
             resource: context.kinds.objects(resource) for resource in kinds.RESOURCES
         }
         self._reconciler: Reconciler | None = None
+        # The resource versions of the classes whose features were written, or could not be.
+        self._advertised: set[str] = set()
         queue = context.queue(self._reconcile)
         self._on_change = adds_to(queue, lambda _: _ALL)
         for informer in self._informers.values():
@@ -58,6 +65,7 @@ class GatewayLoop:
 
         for obj in classes.list():
             await context.carry_out(Plan(tuple(plan_class(obj, context.now()))))
+        await self._advertise_features(classes.list())
         if self._reconciler is None and (is_start or class_names or routes.list()):
             from podwire.agents.controllers.gateway.reconciler import Reconciler
 
@@ -65,6 +73,20 @@ class GatewayLoop:
         if self._reconciler is not None:
             await self._reconciler.run()
         return None
+
+    async def _advertise_features(self, classes: Iterable[Object]) -> None:
+        """Write ``supportedFeatures``, at most once for each version of a class."""
+        by_version = {obj["metadata"]["resourceVersion"]: obj for obj in classes}
+        for version, obj in by_version.items():
+            if version in self._advertised:
+                continue
+            try:
+                await self._context.carry_out(Plan(tuple(plan_features(obj))))
+            except ApiError as error:
+                # Upstream's definitions before v1.2 have another type for the field, or none.
+                if error.status != HTTPStatus.UNPROCESSABLE_ENTITY:
+                    raise
+        self._advertised = set(by_version)
 
 
 CONTROLLER = ControllerRecord(

@@ -167,6 +167,7 @@ class FindingKind(StrEnum):
     GATEWAY_CONDITION = "gateway-condition"  # A Gateway or route has a false condition.
     GATEWAY_UNCLAIMED = "gateway-unclaimed"  # No controller claims a Gateway or route.
     GATEWAY_NO_RULE = "gateway-no-rule"  # No listener, rule or backend serves a request.
+    GATEWAY_TIMEOUT = "gateway-timeout"  # A backend responds later than a route's timeout allows.
     # DNS
     DNS_DOWN = "dns-down"  # Cluster DNS drops all queries.
     DNS_SLOW = "dns-slow"  # Lookups are slow.

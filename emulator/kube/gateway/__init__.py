@@ -6,7 +6,9 @@ status of a route, the proxy's response and the prediction of ``podwire trace`` 
 The resources:
 
 - ``kinds`` names them, and ``definitions`` has their schemas.
-- ``support`` finds the fields that the built-in Gateway does not implement.
+- ``support`` lists what the built-in Gateway implements, and finds the fields that it does not.
+- ``wellformed`` checks the fields that an API server may not have validated.
+- ``mirrors``, ``timeouts`` and ``expressions`` read these parts of a rule.
 
 The path from objects to a response:
 
@@ -14,13 +16,14 @@ The path from objects to a response:
    certificates.
 2. ``attachment`` computes the ``Table`` of one Gateway: its listeners and their routes.
 3. ``matching`` selects the rule of a table that serves a request, with the help of ``index``.
-4. ``filters`` applies that rule's filters to the request.
+4. ``filters`` applies that rule's filters to the request and the response.
 
 Diagnosis, which also handles the Gateways of other controllers:
 
 - ``tables`` adds what a controller reports in the status to a table.
 - ``entrances`` finds the addresses and ports at which clients reach a Gateway.
 - ``trace_plans`` chooses the requests of a trace, and ``tracing`` predicts their outcome.
+  ``timeout_reasons`` explains a request that a rule's timeout has ended.
 - ``reasons`` and ``backend_reasons`` explain why something serves no requests, with the helpers of
   ``findings``.  ``reports`` finds the objects whose status needs such an explanation.
 """

@@ -9,8 +9,9 @@ route is rejected with that step's reason:
 3. Their hostnames must overlap (NoMatchingListenerHostname).  On a listener for ``*.shop.test``,
    a route for ``api.shop.test`` and ``blog.test`` serves only ``api.shop.test``.
 
-An invalid backend does not reject a route: only that backend's share of the requests fails.  The
-result for one Gateway is a ``Table``, from which both the status and the routing are derived.
+An invalid backend does not reject a route: only that backend's share of the requests fails, and an
+invalid mirror gets no copies.  The result for one Gateway is a ``Table``, from which both the
+status and the routing are derived.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, name
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.kube.client.resource import NAMESPACES, SERVICES
 from podwire.emulator.kube.gateway import kinds, support
+from podwire.emulator.kube.gateway.mirrors import Mirror, mirrors_of
 from podwire.emulator.kube.gateway.references import (
     Backend,
     Dependency,
@@ -30,9 +32,10 @@ from podwire.emulator.kube.gateway.references import (
     resolve_backend,
     target_of,
 )
+from podwire.emulator.kube.gateway.wellformed import form_problem
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.references import GatewaySnapshot
@@ -86,14 +89,23 @@ class Parent(NamedTuple):
     hostnames: dict[str, tuple[str, ...]]
     # The backends of each of the route's rules.
     backends: tuple[tuple[Backend, ...], ...]
+    # The mirrors of each of the route's rules, including those of its backends.
+    mirrors: tuple[tuple[Mirror, ...], ...]
+
+    def all_backends(self) -> Iterator[Backend]:
+        """Yield the backends of all rules, and then those of all mirrors."""
+        for rule_backends in self.backends:
+            yield from rule_backends
+        for rule_mirrors in self.mirrors:
+            for mirror in rule_mirrors:
+                yield mirror.backend
 
     @property
     def unresolved(self) -> GatewayProblem | None:
         """The problem of the first invalid backend, which makes ResolvedRefs false, or None."""
-        for rule_backends in self.backends:
-            for backend in rule_backends:
-                if backend.problem:
-                    return backend.problem
+        for backend in self.all_backends():
+            if backend.problem:
+                return backend.problem
         return None
 
 
@@ -210,10 +222,9 @@ def _outcome(
     )
     dependencies = {Dependency(NAMESPACES.kind, namespace_of(route))}
     for parent in parents:
-        for rule_backends in parent.backends:
-            for backend in rule_backends:
-                dependencies.add(Dependency(SERVICES.kind, backend.namespace, backend.name))
-                dependencies.add(Dependency(kinds.GRANTS.kind, backend.namespace))
+        for backend in parent.all_backends():
+            dependencies.add(Dependency(SERVICES.kind, backend.namespace, backend.name))
+            dependencies.add(Dependency(kinds.GRANTS.kind, backend.namespace))
     return _Outcome(route, _age_and_name(route), parents, frozenset(dependencies))
 
 
@@ -275,10 +286,19 @@ def _parent(
     reference: Object,
 ) -> Parent:
     """Attach a route to the listeners that one of its ``parentRefs`` names."""
-    backends = _backends(snapshot, gateway, route)
+    is_built_in = snapshot.is_built_in(gateway)
+    malformed = form_problem(route)
+
+    def resolve(backend_reference: Object) -> Backend:
+        app_protocols = support.OTHER_APP_PROTOCOLS if is_built_in else ()
+        return resolve_backend(snapshot, route, backend_reference, unsupported=app_protocols)
+
+    rules = items(route, "spec", "rules")
+    backends = tuple(tuple(map(resolve, items(rule, "backendRefs"))) for rule in rules)
+    mirrors = tuple(() if malformed else mirrors_of(rule, resolve) for rule in rules)
 
     def rejected(problem: GatewayProblem) -> Parent:
-        return Parent(route, reference, problem=problem, hostnames={}, backends=backends)
+        return Parent(route, reference, problem, hostnames={}, backends=backends, mirrors=mirrors)
 
     named = [listener for listener in listeners if listener.is_named_by(reference)]
     if not named:
@@ -299,9 +319,11 @@ def _parent(
         message = f"none of the route's hostnames matches the listeners' {served}"
         return rejected(GatewayProblem("NoMatchingListenerHostname", message))
 
-    if snapshot.is_built_in(gateway) and (unsupported := support.route_problem(route)):
+    if malformed:
+        return rejected(malformed)
+    if is_built_in and (unsupported := support.route_problem(route)):
         return rejected(unsupported)
-    return Parent(route, reference, problem=None, hostnames=hostnames, backends=backends)
+    return Parent(route, reference, None, hostnames=hostnames, backends=backends, mirrors=mirrors)
 
 
 def _no_matching_parent(reference: Object) -> GatewayProblem:
@@ -311,20 +333,6 @@ def _no_matching_parent(reference: Object) -> GatewayProblem:
     if port := reference.get("port"):
         message += f" on port {port}"
     return GatewayProblem("NoMatchingParent", message)
-
-
-def _backends(
-    snapshot: GatewaySnapshot, gateway: Object, route: Object
-) -> tuple[tuple[Backend, ...], ...]:
-    """Return the resolved backends of each of a route's rules."""
-    unsupported = support.OTHER_APP_PROTOCOLS if snapshot.is_built_in(gateway) else ()
-    by_rule = []
-    for rule in items(route, "spec", "rules"):
-        references = items(rule, "backendRefs")
-        by_rule.append(
-            tuple(resolve_backend(snapshot, route, ref, unsupported) for ref in references)
-        )
-    return tuple(by_rule)
 
 
 def _admits(snapshot: GatewaySnapshot, gateway: Object, listener: Listener, route: Object) -> bool:

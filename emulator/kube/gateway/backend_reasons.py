@@ -26,7 +26,17 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.attachment import Table
+    from podwire.emulator.kube.gateway.mirrors import Mirror
     from podwire.emulator.kube.gateway.references import Backend, GatewaySnapshot
+
+
+class _Reference(NamedTuple):
+    """A route's reference to a backend, at ``path`` below its spec."""
+
+    backend: Backend
+    path: tuple[str | int, ...]
+    # What the route has if the backend is invalid, such as "an invalid backend in rules[0]".
+    fault: str
 
 
 class _Hint(NamedTuple):
@@ -40,10 +50,13 @@ class _Hint(NamedTuple):
 
 
 def invalid_backends(snapshot: GatewaySnapshot, table: Table, route: Object) -> Iterator[Reason]:
-    """Yield a reason for each invalid backend of a route that refers to the table's Gateway."""
+    """Yield a reason for each invalid backend or mirror of a route of the table's Gateway."""
     for rule_index, rule in enumerate(items(route, "spec", "rules")):
         for backend_index in range(len(items(rule, "backendRefs"))):
             if reason := why_invalid(snapshot, table, route, rule_index, backend_index):
+                yield reason
+        for mirror in table.parents_of(route)[0].mirrors[rule_index]:
+            if reason := why_invalid_mirror(snapshot, table, route, rule_index, mirror):
                 yield reason
 
 
@@ -53,6 +66,24 @@ def why_invalid(
     """Explain why one backend of a route's rule is invalid; return None if it may be valid."""
     # A route has the same backends in all its references to one Gateway.
     backend = table.parents_of(route)[0].backends[rule_index][backend_index]
+    path = "rules", rule_index, "backendRefs", backend_index
+    reference = _Reference(backend, path, f"an invalid backend in rules[{rule_index}]")
+    return _explain(snapshot, table, route, reference)
+
+
+def why_invalid_mirror(
+    snapshot: GatewaySnapshot, table: Table, route: Object, rule_index: int, mirror: Mirror
+) -> Reason | None:
+    """Explain why the backend of a mirror is invalid; return None if it may be valid."""
+    path = "rules", rule_index, *mirror.place.path, "requestMirror", "backendRef"
+    fault = f"a mirror that gets no copies in rules[{rule_index}].{mirror.place}"
+    return _explain(snapshot, table, route, _Reference(mirror.backend, path, fault))
+
+
+def _explain(
+    snapshot: GatewaySnapshot, table: Table, route: Object, reference: _Reference
+) -> Reason | None:
+    backend = reference.backend
     problem = backend.problem
     if problem is None:
         return None
@@ -68,10 +99,7 @@ def why_invalid(
         hint = _name_hint(snapshot, backend)
     elif is_not_found and not is_external_name:
         hint = _port_hint(items(service, "spec", "ports"), backend.port)
-    predicate = (
-        f"has an invalid backend in rules[{rule_index}] ({problem.reason}): "
-        f"{problem.message}{hint.remark}"
-    )
+    predicate = f"has {reference.fault} ({problem.reason}): {problem.message}{hint.remark}"
     reason = about(
         CONDITION, "HTTPRoute", route, predicate, "Create the Service, or correct the backend"
     )
@@ -80,8 +108,7 @@ def why_invalid(
         remedy = f"If the namespace {backend.namespace} agrees, create the grant"
         return with_remedy(reason, remedy, _grant_command(route, backend))
     if hint.field:
-        path = "rules", rule_index, "backendRefs", backend_index, hint.field
-        command = patch_command("HTTPRoute", route, path, hint.value)
+        command = patch_command("HTTPRoute", route, (*reference.path, hint.field), hint.value)
         return with_remedy(reason, "Correct the backend", command)
     return reason
 

@@ -10,28 +10,31 @@ with the highest precedence wins.  The order of rules and the age of routes only
 
     hostname    path                  method
     shop.test   PathPrefix /                    an exact hostname beats any path
-    *.test      Exact /cart/items               an exact path beats a prefix
+    *.test      Exact /cart/items               an exact path beats other paths
+    *.test      RegularExpression /c.*          an expression beats a prefix
     *.test      PathPrefix /cart/items          a longer prefix beats a shorter one
     *.test      PathPrefix /cart      GET       then come the method, headers and parameters
     *.test      PathPrefix /cart
 
 The cost of a request does not grow with the number of routes.  ``Matcher`` looks up the few
 hostnames that can cover the host.  The matches of each hostname are indexed by the exact values
-that they require, so only those are tried whose values the request has.
+that they require, so only those are tried whose values the request has.  A regular expression
+requires its literal start; only those that share one, or have none, are tried one by one.
 """
 
 from __future__ import annotations
 
+import heapq
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qsl, quote, unquote_to_bytes
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go.regexp import compile_regexp
+from podwire.emulator.base.go.regexp import Budget
 from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.base.http_urls import without_dot_segments
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.gateway.attachment import ANY_HOST, covers
+from podwire.emulator.kube.gateway.expressions import literal_start, matches_whole
 from podwire.emulator.kube.gateway.index import Fact, FactIndex
 from podwire.emulator.kube.gateway.references import GatewayProblem
 
@@ -40,12 +43,16 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.attachment import Listener, Parent, Table
+    from podwire.emulator.kube.gateway.mirrors import Mirror
     from podwire.emulator.kube.gateway.references import Backend
 
 _SLASHES: Final = re.compile("//+")
 _ESCAPE: Final = re.compile("%[0-9A-Fa-f]{2}")
 # Upstream leaves the rank of regular expressions to each implementation.  A prefix has rank 0.
 _PATH_RANKS: Final = {"Exact": 2, "RegularExpression": 1}
+# The part of a request that a condition compares: a kind and a name, such as ("header", "accept").
+_Subject = tuple[str, str]
+_PATH: Final = ("path", "")
 
 
 class Request(NamedTuple):
@@ -76,6 +83,7 @@ class Match(NamedTuple):
     # The one of the rule's ``matches`` that the request meets.
     match: Object
     backends: tuple[Backend, ...]
+    mirrors: tuple[Mirror, ...] = ()
 
 
 class Unmatched(NamedTuple):
@@ -104,6 +112,8 @@ class _RequestValues(NamedTuple):
     # By lowercase name.
     headers: dict[str, str]
     parameters: dict[str, str]
+    # The work that all regular expressions together may spend on this request.
+    budget: Budget
 
 
 def escaped_path(path: str) -> str:
@@ -189,7 +199,10 @@ class Matcher:
         return listener is not self.listener_for(request.port, server_name)
 
     def match(self, request: Request) -> Match | Unmatched:
-        """Return the rule that serves a request, or the reason why there is none."""
+        """Return the rule that serves a request, or the reason why there is none.
+
+        Raises TooCostlyError if the request is too large for the routes' regular expressions.
+        """
         host, port = _normalized_host(request.host), request.port
         if port not in self._ports:
             return Unmatched(GatewayProblem("NoListener", f"no listener has port {port}"))
@@ -216,8 +229,8 @@ class Matcher:
                 self._matches[key] = _HostnameMatches(self._parents[key])
             if best := self._matches[key].best(values):
                 parent, number = best.parent, best.number
-                backends = parent.backends[number]
-                return Match(listener, parent.route, number, best.rule, best.match, backends)
+                resolved = parent.backends[number], parent.mirrors[number]
+                return Match(listener, parent.route, number, best.rule, best.match, *resolved)
         message = f"no rule for {host} matches {request.method} {request.target}"
         return Unmatched(GatewayProblem("NoRule", message), listener)
 
@@ -254,19 +267,36 @@ class _HostnameMatches:
         # The positions in ``_ranked``.
         self._index: FactIndex[int] = FactIndex()
         self._longest_prefix = 0
+        # For each subject, the lengths of the literal starts that expressions require of it.
+        self._start_lengths: dict[_Subject, set[int]] = {}
         for position, candidate in enumerate(self._ranked):
-            self._index.add(_requirements(candidate.match), position)
+            requirements = [*_requirements(candidate.match)]
+            for subject, expression in _expressions(candidate.match):
+                start = literal_start(expression)
+                self._start_lengths.setdefault(subject, set()).add(len(start))
+                requirements.append(("start", *subject, start))
+            self._index.add(requirements, position)
             self._longest_prefix = max(self._longest_prefix, len(prefix_of(candidate.match)))
 
     def best(self, request: _RequestValues) -> _Candidate | None:
         """Return the match with the highest precedence that a request meets, or None."""
-        met = []
-        for positions in self._index.groups(_facts(request, self._longest_prefix)):
-            for position in positions:
-                if _meets(self._ranked[position].match, request):
-                    met.append(position)
-                    break
-        return self._ranked[min(met)] if met else None
+        facts = _facts(request, self._longest_prefix)
+        if self._start_lengths:
+            facts.update(self._starts_of(request))
+        # Each group is in the order of precedence, so merging them keeps that order.
+        for position in heapq.merge(*self._index.groups(facts)):
+            if _meets(self._ranked[position].match, request):
+                return self._ranked[position]
+        return None
+
+    def _starts_of(self, request: _RequestValues) -> Iterator[Fact]:
+        """Yield the starts of a request's values, in each length that an expression requires."""
+        values = {_PATH: request.path}
+        values.update((("header", name), value) for name, value in request.headers.items())
+        values.update((("parameter", name), value) for name, value in request.parameters.items())
+        for subject, value in values.items():
+            for length in self._start_lengths.get(subject, ()):
+                yield "start", *subject, value[:length]
 
 
 def routes_for_host(table: Table, listener: Listener, host: str) -> list[Object]:
@@ -294,14 +324,14 @@ def _values_of(request: Request) -> _RequestValues:
     first_values: dict[str, str] = {}
     for name, value in parse_qsl(query, keep_blank_values=True, errors="surrogateescape"):
         first_values.setdefault(name, value)
-    return _RequestValues(request.path, request.method, headers, first_values)
+    return _RequestValues(request.path, request.method, headers, first_values, Budget())
 
 
 def _requirements(match: Object) -> Iterator[Fact]:
-    """Yield the facts without which no request meets a match.
+    """Yield the exact values without which no request meets a match.
 
-    They only narrow the search, and ``_meets`` decides.  So other types of conditions, such as
-    regular expressions, yield nothing.
+    They only narrow the search, and ``_meets`` decides.  So other types of conditions yield
+    nothing.
     """
     path_type = dig(match, "path", "type")
     if path_type == "Exact":
@@ -317,6 +347,17 @@ def _requirements(match: Object) -> Iterator[Fact]:
                 yield kind, name, str(condition.get("value"))
 
 
+def _expressions(match: Object) -> Iterator[tuple[_Subject, str]]:
+    """Yield the regular expressions of a match, each with what it is compared with."""
+    if dig(match, "path", "type") == "RegularExpression":
+        yield _PATH, match["path"].get("value", "/")
+    named = {"header": _header_conditions(match), "parameter": _parameter_conditions(match)}
+    for kind, conditions in named.items():
+        for name, condition in conditions.items():
+            if condition.get("type") == "RegularExpression":
+                yield (kind, name), str(condition.get("value"))
+
+
 def _facts(request: _RequestValues, longest_prefix: int) -> set[Fact]:
     """Return the facts of a request; the limit keeps a huge path from having huge prefixes."""
     facts: set[Fact] = {("path", request.path), ("method", request.method)}
@@ -330,9 +371,11 @@ def _facts(request: _RequestValues, longest_prefix: int) -> set[Fact]:
 
 
 def _precedence(match: Object) -> _Precedence:
+    path_type = dig(match, "path", "type")
+    is_expression = path_type == "RegularExpression"
     return _Precedence(
-        path_type=_PATH_RANKS.get(dig(match, "path", "type"), 0),
-        path_length=len(prefix_of(match)),
+        path_type=_PATH_RANKS.get(path_type, 0),
+        path_length=len(match["path"].get("value", "/") if is_expression else prefix_of(match)),
         has_method="method" in match,
         header_count=len(_header_conditions(match)),
         parameter_count=len(_parameter_conditions(match)),
@@ -358,34 +401,31 @@ def _parameter_conditions(match: Object) -> dict[str, Object]:
 def _meets(match: Object, request: _RequestValues) -> bool:
     """Return whether a request meets all of a match."""
     return (
-        _meets_path(match, request.path)
-        and match.get("method", request.method) == request.method
-        and _meets_all(_header_conditions(match), request.headers)
-        and _meets_all(_parameter_conditions(match), request.parameters)
+        match.get("method", request.method) == request.method
+        and _meets_path(match, request.path, request.budget)
+        and _meets_all(_header_conditions(match), request.headers, request.budget)
+        and _meets_all(_parameter_conditions(match), request.parameters, request.budget)
     )
 
 
-def _meets_path(match: Object, path: str) -> bool:
+def _meets_path(match: Object, path: str, budget: Budget) -> bool:
     condition = match.get("path") or {}
-    if condition.get("type") not in ("Exact", "RegularExpression"):
-        return has_prefix(match, path)
-    value = _with_canonical_escapes(condition.get("value", "/"))
-    return _meets_value(condition | {"value": value}, path)
+    if condition.get("type") == "Exact":
+        return _with_canonical_escapes(condition.get("value", "/")) == path
+    if condition.get("type") == "RegularExpression":
+        return matches_whole(condition.get("value", "/"), path, budget)
+    return has_prefix(match, path)
 
 
-def _meets_all(conditions: dict[str, Object], values: dict[str, str]) -> bool:
+def _meets_all(conditions: dict[str, Object], values: dict[str, str], budget: Budget) -> bool:
     """Return whether each condition has a value of its name, and that value meets it."""
     for name, condition in conditions.items():
-        if name not in values or not _meets_value(condition, values[name]):
+        if name not in values or not _meets_value(condition, values[name], budget):
             return False
     return True
 
 
-def _meets_value(condition: Object, value: str) -> bool:
-    """Return whether a whole value meets a condition; an invalid expression matches nothing."""
-    if condition.get("type") != "RegularExpression":
-        return bool(condition["value"] == value)
-    try:
-        return compile_regexp(f"^(?:{condition['value']})$").matches(value)
-    except UsageError:
-        return False
+def _meets_value(condition: Object, value: str, budget: Budget) -> bool:
+    if condition.get("type") == "RegularExpression":
+        return matches_whole(condition["value"], value, budget)
+    return bool(condition["value"] == value)

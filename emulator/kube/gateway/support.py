@@ -8,6 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.gateway.expressions import expression_error
+from podwire.emulator.kube.gateway.mirrors import filters_of
 from podwire.emulator.kube.gateway.references import GatewayProblem
 
 if TYPE_CHECKING:
@@ -26,10 +28,53 @@ _GATEWAY_FIELDS: Final = ("gatewayClassName", "listeners", "infrastructure")
 _PROTOCOLS: Final = ("HTTP", "HTTPS")
 _TLS_FIELDS: Final = ("mode", "certificateRefs")
 _ROUTE_FIELDS: Final = ("parentRefs", "hostnames", "rules")
-_RULE_FIELDS: Final = ("name", "matches", "filters", "backendRefs")
-_BACKEND_FIELDS: Final = ("group", "kind", "namespace", "name", "port", "weight")
-_FILTERS: Final = ("RequestHeaderModifier", "RequestRedirect", "URLRewrite")
-_MATCH_TYPES: Final = ("Exact", "PathPrefix")
+_RULE_FIELDS: Final = ("name", "matches", "filters", "backendRefs", "timeouts")
+_TIMEOUT_FIELDS: Final = ("request", "backendRequest")
+_BACKEND_FIELDS: Final = ("group", "kind", "namespace", "name", "port", "weight", "filters")
+_FILTERS: Final = (
+    "RequestHeaderModifier",
+    "RequestMirror",
+    "RequestRedirect",
+    "ResponseHeaderModifier",
+    "URLRewrite",
+)
+_MIRROR_FIELDS: Final = ("backendRef", "percent", "fraction")
+_MATCH_TYPES: Final = ("Exact", "PathPrefix", "RegularExpression")
+# With another value of these response headers, clients could not find the end of the body.
+_FRAMING_HEADERS: Final = ("content-length", "transfer-encoding")
+# Upstream's names for the above, which a GatewayClass reports in alphabetical order.  Regular
+# expressions have no name.
+FEATURES: Final = (
+    "Gateway",
+    "GatewayHTTPListenerIsolation",
+    "GatewayHTTPSListenerDetectMisdirectedRequests",
+    "GatewayPort8080",
+    "HTTPRoute",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
+    "HTTPRouteBackendProtocolWebSocket",
+    "HTTPRouteBackendRequestHeaderModification",
+    "HTTPRouteBackendRequestRedirect",
+    "HTTPRouteBackendTimeout",
+    "HTTPRouteBackendURLRewrite",
+    "HTTPRouteDestinationPortMatching",
+    "HTTPRouteHostRewrite",
+    "HTTPRouteMethodMatching",
+    "HTTPRouteNamedRouteRule",
+    "HTTPRouteParentRefPort",
+    "HTTPRoutePathRedirect",
+    "HTTPRoutePathRewrite",
+    "HTTPRoutePortRedirect",
+    "HTTPRouteQueryParamMatching",
+    "HTTPRouteRequestMirror",
+    "HTTPRouteRequestMultipleMirrors",
+    "HTTPRouteRequestPercentageMirror",
+    "HTTPRouteRequestTimeout",
+    "HTTPRouteResponseHeaderModification",
+    "HTTPRouteSchemeRedirect",
+    "ReferenceGrant",
+)
 
 _NO_PARAMETERS: Final = "the built-in Gateway has no parameters; remove"
 
@@ -73,11 +118,11 @@ def listener_problem(listener: Object) -> GatewayProblem | None:
 
 
 def route_problem(route: Object) -> GatewayProblem | None:
-    """Return why an HTTPRoute is not accepted, or None."""
+    """Return why a well-formed HTTPRoute is not accepted, or None."""
     parts = _other_fields(route.get("spec"), _ROUTE_FIELDS, path="spec")
     for index, rule in enumerate(items(route, "spec", "rules")):
         parts += _unsupported_parts_of_rule(rule, path=f"spec.rules[{index}]")
-    return _unsupported(parts)
+    return _unsupported(parts) or _expression_problem(route)
 
 
 def _unsupported_parts_of_rule(rule: Object, path: str) -> Iterator[str]:
@@ -85,18 +130,46 @@ def _unsupported_parts_of_rule(rule: Object, path: str) -> Iterator[str]:
     yield from _other_fields(rule, _RULE_FIELDS, path)
     for index, backend in enumerate(items(rule, "backendRefs")):
         yield from _other_fields(backend, _BACKEND_FIELDS, path=f"{path}.backendRefs[{index}]")
-    for rule_filter in items(rule, "filters"):
-        if rule_filter["type"] not in _FILTERS:
-            yield f"the filter {rule_filter['type']} in {path}"
-    for match in items(rule, "matches"):
-        for condition in (
-            match.get("path"),
-            *items(match, "headers"),
-            *items(match, "queryParams"),
-        ):
-            match_type = dig(condition, "type")
-            if match_type is not None and match_type not in _MATCH_TYPES:
-                yield f"the match type {match_type} in {path}"
+    yield from _other_fields(rule.get("timeouts"), _TIMEOUT_FIELDS, path=f"{path}.timeouts")
+    for place, each_filter in filters_of(rule):
+        yield from _unsupported_parts_of_filter(each_filter, path=f"{path}.{place}")
+    for _, condition in _conditions_of(rule):
+        match_type = dig(condition, "type")
+        if match_type is not None and match_type not in _MATCH_TYPES:
+            yield f"the match type {match_type} in {path}"
+
+
+def _unsupported_parts_of_filter(each_filter: Object, path: str) -> Iterator[str]:
+    if each_filter["type"] not in _FILTERS:
+        yield f"the filter {each_filter['type']} in {path}"
+    mirror = each_filter.get("requestMirror")
+    yield from _other_fields(mirror, _MIRROR_FIELDS, path=f"{path}.requestMirror")
+    modifier = each_filter.get("responseHeaderModifier")
+    names = [entry["name"] for entry in (*items(modifier, "set"), *items(modifier, "add"))]
+    for name in (*names, *items(modifier, "remove")):
+        if name.lower() in _FRAMING_HEADERS:
+            yield f"changing the response header {name} in {path}"
+
+
+def _conditions_of(rule: Object) -> Iterator[tuple[str, Object]]:
+    """Yield the conditions of a rule's matches on paths, headers and parameters, with a path."""
+    for match_index, match in enumerate(items(rule, "matches")):
+        yield f"matches[{match_index}].path", match.get("path")
+        for field in ("headers", "queryParams"):
+            for index, condition in enumerate(items(match, field)):
+                yield f"matches[{match_index}].{field}[{index}]", condition
+
+
+def _expression_problem(route: Object) -> GatewayProblem | None:
+    """Return the problem of a route's first invalid regular expression, or None."""
+    for index, rule in enumerate(items(route, "spec", "rules")):
+        for path, condition in _conditions_of(rule):
+            if dig(condition, "type") != "RegularExpression":
+                continue
+            if error := expression_error(condition.get("value", "/")):
+                message = f"spec.rules[{index}].{path} is not a valid RE2 expression: {error}"
+                return GatewayProblem("UnsupportedValue", message)
+    return None
 
 
 def _other_fields(obj: Object | None, supported: Container[str], path: str) -> list[str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.gateway.attachment import attach
+from podwire.emulator.kube.gateway.filters import is_redirected
 from podwire.emulator.kube.gateway.kinds import GATEWAYS
 from podwire.emulator.kube.gateway.references import GatewayProblem
 
@@ -49,8 +50,25 @@ def backends_of(table: Table) -> list[tuple[Object, Backend]]:
     for parent in table.parents:
         if not parent.hostnames:
             continue
-        for rule_backends in parent.backends:
-            used += [(parent.route, backend) for backend in rule_backends if backend.weight]
+        rules = items(parent.route, "spec", "rules")
+        for rule, rule_backends in zip(rules, parent.backends, strict=True):
+            for index, backend in enumerate(rule_backends):
+                if backend.weight and not is_redirected(rule, index):
+                    used.append((parent.route, backend))
+    return used
+
+
+def mirror_backends_of(table: Table) -> list[tuple[Object, Backend]]:
+    """Return the backends to which a Gateway's accepted routes send copies, with each route."""
+    used: list[tuple[Object, Backend]] = []
+    for parent in table.parents:
+        if not parent.hostnames:
+            continue
+        for rule_backends, mirrors in zip(parent.backends, parent.mirrors, strict=True):
+            for mirror in mirrors:
+                index = mirror.place.backend_index
+                if mirror.share and (index is None or rule_backends[index].weight):
+                    used.append((parent.route, mirror.backend))
     return used
 
 

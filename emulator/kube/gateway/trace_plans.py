@@ -10,8 +10,7 @@ If the objects already show that no request can succeed, the plan has that reaso
 
 from __future__ import annotations
 
-import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlencode
 
 from podwire.emulator.base.errors import UsageError
@@ -27,6 +26,7 @@ from podwire.emulator.kube.gateway.attachment import (
     names_host,
 )
 from podwire.emulator.kube.gateway.entrances import client_addresses, client_port
+from podwire.emulator.kube.gateway.expressions import example
 from podwire.emulator.kube.gateway.findings import (
     MAX_LISTED,
     NO_RULE,
@@ -45,10 +45,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.references import GatewaySnapshot
-
-
-# The characters at which the literal start of a regular expression ends.
-_METACHARACTERS: Final = re.compile(r"[(\[.*?$\\]")
 
 
 class Plan(NamedTuple):
@@ -84,7 +80,7 @@ class _Examples:
                         self.requests.append((scheme, request._replace(port=port)))
 
     def _checked(self, request: Request | None, route: Object, rule_index: int) -> Request | None:
-        """Return a request if any rule serves it; add a note unless its own route does."""
+        """Return a request if any rule serves it; add a note unless its own rule does."""
         rule_name = f"rules[{rule_index}] of {named('HTTPRoute', route)}"
         result = None if request is None else self._matcher.match(request)
         if not isinstance(result, Match):
@@ -93,6 +89,8 @@ class _Examples:
         if result.route is not route:
             winner = named("HTTPRoute", result.route)
             self.notes.append(f"{winner} takes precedence over {rule_name}")
+        elif result.number != rule_index:
+            self.notes.append(f"rules[{result.number}] serves the request for {rule_name}")
         return request
 
 
@@ -239,30 +237,38 @@ def _why_no_route(table: Table, port: int, route: Object | None) -> Reason:
 
 def _example_request(match: Object, port: int, hostname: str) -> Request | None:
     """Return a GET request that is likely to meet a match, or None if there is no safe one."""
-    headers, parameters = items(match, "headers"), items(match, "queryParams")
     # Another method could change the application's data.
     if match.get("method", "GET") != "GET":
         return None
-    for condition in (*headers, *parameters):
-        if condition.get("type") == "RegularExpression":
-            return None
-    header_pairs = tuple((header["name"], header["value"]) for header in headers)
-    for name, value in header_pairs:
-        if not (name + value).isprintable():
+    path = _example_value(match.get("path") or {}, default="/")
+    headers = _example_pairs(items(match, "headers"))
+    parameters = _example_pairs(items(match, "queryParams"))
+    if path is None or headers is None or parameters is None:
+        return None
+    for name, value in headers:
+        # HTTP cannot carry control characters, or spaces around a value.
+        if not (name + value).isprintable() or value != value.strip():
             return None
 
-    target = quote(_example_path(match), safe="/%!$&'()*+,;=:@")
+    # The example of an expression such as ``.*`` has no leading slash.
+    target = "/" + quote(path.removeprefix("/"), safe="/%!$&'()*+,;=:@")
     if parameters:
-        pairs = [(parameter["name"], parameter["value"]) for parameter in parameters]
-        target += f"?{urlencode(pairs)}"
+        target += f"?{urlencode(parameters)}"
     host = "" if hostname == ANY_HOST else hostname.replace("*", "any")
-    return Request(port=port, host=host, target=target, headers=header_pairs)
+    return Request(port=port, host=host, target=target, headers=headers)
 
 
-def _example_path(match: Object) -> str:
-    """Return the path of a match; of a regular expression such as ``^/api/.*``, its start."""
-    path: str = dig(match, "path", "value") or "/"
-    if dig(match, "path", "type") != "RegularExpression":
-        return path
-    literal_start, *_ = _METACHARACTERS.split(path.removeprefix("^"))
-    return literal_start or "/"
+def _example_pairs(conditions: Sequence[Object]) -> tuple[tuple[str, str], ...] | None:
+    """Return a name and a value for each condition, or None if one of them has no example."""
+    pairs = []
+    for condition in conditions:
+        value = _example_value(condition)
+        if value is None:
+            return None
+        pairs.append((condition["name"], value))
+    return tuple(pairs)
+
+
+def _example_value(condition: Object, default: str = "") -> str | None:
+    value: str = condition.get("value") or default
+    return example(value) if condition.get("type") == "RegularExpression" else value

@@ -10,20 +10,25 @@ A Gateway fails a request itself with 404 if no rule matches, with 500 if the ch
 invalid, and with 503 if that backend has no ready endpoints.  In the example, a quarter of the
 requests get 503.  Another controller may behave differently, so the caller compares the prediction
 with a real response, through ``Decision.applies``.
+
+The objects do not show whether a timeout expires, or whether a mirror can be reached.  A decision
+only names them, and the caller's probes find out.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.counterfactuals import kubectl, named
 from podwire.emulator.kube.gateway.attachment import ANY_HOST, Listener, Table, names_host
-from podwire.emulator.kube.gateway.backend_reasons import why_invalid
+from podwire.emulator.kube.gateway.backend_reasons import why_invalid, why_invalid_mirror
 from podwire.emulator.kube.gateway.entrances import proxies_of
-from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
+from podwire.emulator.kube.gateway.expressions import literal_start
+from podwire.emulator.kube.gateway.filters import Redirect, apply_filters, mirrored_requests
 from podwire.emulator.kube.gateway.findings import (
     MAX_LISTED,
     NO_RULE,
@@ -42,11 +47,13 @@ from podwire.emulator.kube.gateway.matching import (
 from podwire.emulator.kube.gateway.reasons import parents_of, why_closed
 from podwire.emulator.kube.gateway.support import CONNECT_TIMEOUT_S
 from podwire.emulator.kube.gateway.tables import tables_of
+from podwire.emulator.kube.gateway.timeout_reasons import TimeLimit, time_limit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.gateway.mirrors import Mirror
     from podwire.emulator.kube.gateway.references import Backend, GatewaySnapshot
 
 
@@ -63,6 +70,16 @@ class Decision(NamedTuple):
     backends: tuple[tuple[Backend, float], ...] = ()
     # The request as the backends receive it; None if another controller decides what it sends.
     request: Request | None = None
+    # The backends whose own filters change that request, each with the result.
+    rewritten: tuple[tuple[Backend, Request], ...] = ()
+    time_limit: TimeLimit | None = None
+    # The mirrors that have ready endpoints, and a note on each that gets no copies.
+    mirrors: tuple[Backend, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    def request_for(self, backend: Backend) -> Request | None:
+        """Return the request as one of the backends receives it."""
+        return dict(self.rewritten).get(backend, self.request)
 
     @property
     def connect_s(self) -> float:
@@ -153,7 +170,14 @@ def _is_meant_for(route: Object, request: Request, table: Table | None) -> bool:
     is_for_any_host = table.parents_of(route) and not items(route, "spec", "hostnames")
     if not (is_for_any_host or names_host(route, request.host)):
         return False
-    return any(has_prefix(match, request.path) for match in _all_matches([route]))
+    return any(_is_below(match, request.path) for match in _all_matches([route]))
+
+
+def _is_below(match: Object, path: str) -> bool:
+    """Return whether a path begins as a match demands, even if its expression is invalid."""
+    if dig(match, "path", "type") == "RegularExpression":
+        return path.startswith(literal_start(match["path"].get("value", "/")))
+    return has_prefix(match, path)
 
 
 def _all_matches(routes: Sequence[Object]) -> Iterator[Object]:
@@ -163,14 +187,19 @@ def _all_matches(routes: Sequence[Object]) -> Iterator[Object]:
 
 
 def describe_match(match: Object) -> str:
-    """Return the conditions of a match, such as ``PathPrefix /cart, header env=canary``."""
+    """Return the conditions of a match, such as ``PathPrefix /cart, header env=canary``.
+
+    A regular expression for a header or parameter follows ``~`` in place of ``=``.
+    """
     conditions = []
     if method := match.get("method"):
         conditions.append(method)
     path_type = dig(match, "path", "type") or "PathPrefix"
     conditions.append(f"{path_type} {dig(match, 'path', 'value') or '/'}")
     for label, field in (("header", "headers"), ("query", "queryParams")):
-        conditions += [f"{label} {entry['name']}={entry['value']}" for entry in items(match, field)]
+        for entry in items(match, field):
+            operator = "~" if entry.get("type") == "RegularExpression" else "="
+            conditions.append(f"{label} {entry['name']}{operator}{entry['value']}")
     return ", ".join(conditions)
 
 
@@ -226,50 +255,118 @@ def _why_no_host(table: Table, request: Request, message: str) -> Reason:
 def _decide_matched(
     snapshot: GatewaySnapshot, table: Table, match: Match, request: Request
 ) -> Decision:
-    """Predict the outcome of a request that a rule serves: a redirect, or its backends' shares."""
+    """Predict the outcome of a request that a rule serves, with its time limit and its mirrors."""
     rule_name = f"{named('HTTPRoute', match.route)}, rules[{match.number}]"
-    rule_stage = "rule", f"{rule_name}: {describe_match(match.match)}"
+    rule_summary = f"{rule_name}: {describe_match(match.match)}"
+    time_limit = time_limit_of(match)
+    if time_limit is not None:
+        rule_summary += f"; timeout {format_duration(time_limit.seconds)}"
+    backend_summary, decision = _decide_backends(snapshot, table, match, request)
 
-    def stages(backend_summary: str) -> tuple[tuple[str, str], ...]:
-        return _listener_stage(table, match.listener), rule_stage, ("backend", backend_summary)
+    mirror_summaries = []
+    working_mirrors = []
+    notes = []
+    for mirror in _mirrors_passed(match, request):
+        failure = _failure_of_mirror(snapshot, table, match, mirror)
+        mirror_summaries.append(_describe_backend(mirror.backend, mirror.share, failure))
+        if failure is not None:
+            notes.append(failure.reason.cause)
+        elif mirror.backend.endpoints:
+            working_mirrors.append(mirror.backend)
+    if mirror_summaries:
+        backend_summary += f"; mirrored to {', '.join(mirror_summaries)}"
 
+    listener_stage = _listener_stage(table, match.listener)
+    return decision._replace(
+        stages=(listener_stage, ("rule", rule_summary), ("backend", backend_summary)),
+        time_limit=time_limit,
+        mirrors=tuple(working_mirrors),
+        notes=tuple(notes),
+    )
+
+
+def _decide_backends(
+    snapshot: GatewaySnapshot, table: Table, match: Match, request: Request
+) -> tuple[str, Decision]:
+    """Predict a redirect, or the shares of a rule's backends; also return a summary."""
     forwarded = apply_filters(match, request)
     if isinstance(forwarded, Redirect):
-        return Decision(stages(f"none: redirects to {forwarded.location}"))
+        return f"none: redirects to {forwarded.location}", Decision()
     total_weight = sum(backend.weight for backend in match.backends)
     if not total_weight:
         predicate = f"has no backend with a weight above 0 in rules[{match.number}]"
         reason = about(NO_RULE, "HTTPRoute", match.route, predicate, "Add a backend, or a weight")
-        return Decision(stages("none"), reason=reason, status=500)
+        return "none", Decision(reason=reason, status=500)
 
     summaries = []
     working = []
+    rewritten = []
     failures = []
     failing_shares = []
     for index, backend in enumerate(match.backends):
         if not backend.weight:
             continue
         share = backend.weight / total_weight
+        sent = forwarded if backend.problem else apply_filters(match, request, index)
+        if isinstance(sent, Redirect):
+            remark = f"redirects to {sent.location}"
+            summaries.append(_describe_backend(backend, share, failure=None, remark=remark))
+            continue
         failure = _failure_of(snapshot, table, match, index)
-        summaries.append(_describe_backend(backend, share, failure))
+        remark = _describe_rewrite(forwarded, sent)
+        summaries.append(_describe_backend(backend, share, failure, remark))
         if failure is not None:
             failures.append(failure)
             failing_shares.append(share)
         elif backend.endpoints:
             working.append((backend, share))
+        if sent != forwarded:
+            rewritten.append((backend, sent))
     summary = ", ".join(summaries)
-    if (forwarded.host, forwarded.path) != (request.host, request.path):
-        summary += f", as {forwarded.host}{forwarded.target}"
+    if rewrite := _describe_rewrite(request, forwarded):
+        summary += f", {rewrite}"
 
-    decision = Decision(stages(summary), backends=tuple(working))
+    decision = Decision(backends=tuple(working))
     if snapshot.is_built_in(table.gateway):
-        decision = decision._replace(request=forwarded)
+        decision = decision._replace(request=forwarded, rewritten=tuple(rewritten))
     if failures:
         decision = decision._replace(reason=failures[0].reason, status=failures[0].status)
         # If all backends fail, the share stays exactly 1, which their sum may miss by rounding.
         if len(failures) < len(summaries):
             decision = decision._replace(share=sum(failing_shares))
-    return decision
+    return summary, decision
+
+
+def _describe_rewrite(before: Request, after: Request) -> str:
+    """Return a phrase with a request's new host and target, or "" if filters have kept both."""
+    if (after.host, after.path) == (before.host, before.path):
+        return ""
+    return f"as {after.host}{after.target}"
+
+
+def _mirrors_passed(match: Match, request: Request) -> list[Mirror]:
+    """Return the mirrors that copy some of the requests, whichever backend they go to."""
+    indexes: list[int | None] = [None]
+    for index, backend in enumerate(match.backends):
+        if backend.weight and not backend.problem:
+            indexes.append(index)
+    passed = []
+    for backend_index in indexes:
+        passed += [mirror for mirror, _ in mirrored_requests(match, request, backend_index)]
+    return [mirror for mirror in dict.fromkeys(passed) if mirror.share]
+
+
+def _failure_of_mirror(
+    snapshot: GatewaySnapshot, table: Table, match: Match, mirror: Mirror
+) -> _Failure | None:
+    """Return why a mirror gets no copies, or None; no client sees a status of it."""
+    if invalid := why_invalid_mirror(snapshot, table, match.route, match.number, mirror):
+        return _Failure(status=0, reason=invalid, label="invalid")
+    if mirror.backend.endpoints or mirror.backend.problem:
+        return None
+    reason = _why_no_endpoints(mirror.backend)
+    reason = reason._replace(cause=f"the mirror {reason.cause}")
+    return _Failure(status=0, reason=reason, label="no ready endpoints")
 
 
 def _failure_of(
@@ -282,24 +379,31 @@ def _failure_of(
     # A problem that ``why_invalid`` ignores is something that another controller may support.
     if backend.endpoints or backend.problem:
         return None
+    return _Failure(status=503, reason=_why_no_endpoints(backend), label="no ready endpoints")
+
+
+def _why_no_endpoints(backend: Backend) -> Reason:
     service = _service_stub(backend)
-    reason = Reason(
+    return Reason(
         kind="endpoints-not-ready",
         cause=f"{named('Service', service)} has no ready endpoints",
         remedy="See",
         commands=[kubectl("describe", "service", service)],
         subject=("Service", backend.name, backend.namespace),
     )
-    return _Failure(status=503, reason=reason, label="no ready endpoints")
 
 
-def _describe_backend(backend: Backend, share: float, failure: _Failure | None) -> str:
+def _describe_backend(
+    backend: Backend, share: float, failure: _Failure | None, remark: str = ""
+) -> str:
     """Return a summary such as ``Service web:80 (25 %, no ready endpoints)``."""
     details = []
     if share < 1:
         details.append(f"{share * 100:.3g} %")
     if failure is not None:
         details.append(failure.label)
+    if remark:
+        details.append(remark)
     summary = f"{named('Service', _service_stub(backend))}:{backend.port}"
     if details:
         summary += f" ({', '.join(details)})"

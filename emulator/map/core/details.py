@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import NamespaceState, Session
     from podwire.emulator.kube.gateway.attachment import Parent
+    from podwire.emulator.kube.gateway.mirrors import Mirror
     from podwire.emulator.kube.gateway.references import Backend
     from podwire.emulator.map.core.actions import Json
     from podwire.emulator.map.core.snapshot import Snapshot
@@ -341,13 +342,14 @@ def _rule_rows(parent: Parent) -> list[tuple[str, str, str, str]]:
             hostnames += of_listener
         hosts = ", ".join(dict.fromkeys(hostnames))
     rows = []
-    for rule, backends in zip(items(parent.route, "spec", "rules"), parent.backends, strict=True):
+    for index, rule in enumerate(items(parent.route, "spec", "rules")):
+        backends = _format_backends(parent.backends[index], parent.mirrors[index])
         matches = "; ".join(map(describe_match, items(rule, "matches") or [{}]))
-        rows.append((objects.label(parent.route), hosts, matches, _format_backends(backends)))
+        rows.append((objects.label(parent.route), hosts, matches, backends))
     return rows
 
 
-def _format_backends(backends: Sequence[Backend]) -> str:
+def _format_backends(backends: Sequence[Backend], mirrors: Sequence[Mirror]) -> str:
     texts = []
     for backend in backends:
         text = f"{backend.name}:{backend.port}"
@@ -355,6 +357,13 @@ def _format_backends(backends: Sequence[Backend]) -> str:
             text += f" weight {backend.weight}"
         if backend.problem:
             text += f" ({backend.problem.reason})"
+        texts.append(text)
+    for mirror in mirrors:
+        text = f"mirror {mirror.backend.name}:{mirror.backend.port}"
+        if mirror.share < 1:
+            text += f" {mirror.share * 100:.3g} %"
+        if mirror.backend.problem:
+            text += f" ({mirror.backend.problem.reason})"
         texts.append(text)
     return ", ".join(texts)
 

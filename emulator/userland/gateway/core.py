@@ -7,30 +7,41 @@ request to ``Router.handle``, so a change of routes or endpoints needs no reload
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import functools
+import hashlib
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.http_forwarding import Forwarding
+from podwire.emulator.base.http_forwarding import Forwarding, connection_options
 from podwire.emulator.base.http_urls import authority_of, origin_form
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.gateway.attachment import ANY_HOST
-from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
-from podwire.emulator.kube.gateway.matching import Matcher, Request, Unmatched
+from podwire.emulator.kube.gateway.filters import (
+    Redirect,
+    apply_filters,
+    mirrored_requests,
+    response_headers,
+)
+from podwire.emulator.kube.gateway.matching import Matcher, Request, Unmatched, header_values
 from podwire.emulator.kube.gateway.support import CONNECT_TIMEOUT_S
+from podwire.emulator.kube.gateway.timeouts import Timeouts, timeouts_of
 from podwire.emulator.userland.nginx.core.response import Forward
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.emulator.kube.gateway.attachment import Listener, Table
     from podwire.emulator.kube.gateway.matching import Match
+    from podwire.emulator.kube.gateway.mirrors import Mirror
     from podwire.emulator.kube.gateway.references import Backend
     from podwire.emulator.userland.nginx.core.response import Outcome
     from podwire.emulator.userland.nginx.core.visit import Visit
 
+# How long a backend may be silent, if its rule has no ``timeouts``.
 READ_TIMEOUT_S: Final = 60.0
 # Unlike nginx, the proxy treats hop-by-hop headers as the standard says.
 _FORWARDING: Final = Forwarding()
+_METHODS_WITH_BODY: Final = ("POST", "PUT", "PATCH")
 _HEAD: Final = """\
 # Written by the Gateway's proxy, which matches routes itself; changes are lost.
 events { worker_connections 16384; }
@@ -70,10 +81,20 @@ def _server_block(listener: Listener, certificate_file: str | None) -> str:
     return f"  server {{ {'; '.join(directives)}; }}\n"
 
 
+class Copy(NamedTuple):
+    """The copy of a request for a mirror, which one endpoint of ``upstream`` is to get."""
+
+    backend: Backend
+    upstream: Upstream
+    request: Request
+
+
 class Router:
     """Handles requests by the Gateway's current table; without one, each gets 404."""
 
-    def __init__(self) -> None:
+    def __init__(self, send_copy: Callable[[Copy, bytes], None]) -> None:
+        """``send_copy`` gets each mirrored request with its body, and must not wait."""
+        self._send_copy = send_copy
         self._matcher: Matcher | None = None
         self._upstreams: dict[Backend, Upstream] = {}
 
@@ -85,16 +106,18 @@ class Router:
         if table is None:
             return
         for parent in table.parents:
-            for rule_backends in parent.backends:
-                for backend in rule_backends:
-                    self._upstreams[backend] = previous.get(backend) or _upstream_of(backend)
+            for backend in parent.all_backends():
+                self._upstreams[backend] = previous.get(backend) or _upstream_of(backend)
 
     def serves_name(self, port: int, server_name: str) -> bool:
         """Return whether a TLS handshake with this SNI may succeed."""
         return self._matcher is not None and self._matcher.accepts_handshake(port, server_name)
 
     def handle(self, visit: Visit) -> Outcome:
-        """Return the response, or the request to a backend; the access log names the cause."""
+        """Return the response, or the request to a backend; the access log names the cause.
+
+        nginx may call it twice for a request, so it has no effects outside of the visit.
+        """
         if self._matcher is None:
             return visit.fail(404)
         request = _request_of(visit)
@@ -107,23 +130,39 @@ class Router:
         return self._serve(visit, match, request)
 
     def _serve(self, visit: Visit, match: Match, request: Request) -> Outcome:
-        """Apply the filters of the matched rule, and choose one of its backends."""
+        """Choose one of the matched rule's backends, and apply the filters of both."""
         rule_name = f"{key_of(match.route)} rules[{match.number}]"
         visit.set_variable("route", rule_name)
+        # nginx's $request_id is a random hexadecimal number.
+        index = by_weight(match.backends, int(visit.request.identifier, 16))
+        backend = None if index is None else match.backends[index]
+        if backend is not None and backend.problem:
+            # The filters of an invalid backend do not apply.
+            index = None
+
         # Filters come after the proxy's own headers, so that they can change those too.
-        filtered = apply_filters(match, request._replace(headers=_headers_for_backend(visit)))
+        request = request._replace(headers=_headers_for_backend(visit))
+        visit.filter_headers = functools.partial(response_headers, match.rule, index)
+        if match.mirrors:
+            self._add_mirrors(visit, match, request, index)
+        filtered = apply_filters(match, request, index)
         if isinstance(filtered, Redirect):
             return visit.redirected(filtered.status, filtered.location)
 
-        # nginx's $request_id is a random hexadecimal number.
-        backend = by_weight(match.backends, int(visit.request.identifier, 16))
         if backend is None:
             return _fail(visit, 500, f"{rule_name}: no backend")
         if backend.problem:
             return _fail(visit, 500, f"{rule_name}: {backend.problem.message}")
         if not backend.endpoints:
             return _fail(visit, 503, f"{rule_name}: {backend.name} has no ready endpoints")
+        return self._forward(visit, backend, filtered, timeouts_of(match.rule))
 
+    def _forward(
+        self, visit: Visit, backend: Backend, filtered: Request, timeouts: Timeouts | None
+    ) -> Forward:
+        """Return the request to a backend; a rule's timeouts replace the default one."""
+        limits = timeouts or Timeouts(request_s=None, backend_request_s=None)
+        upgrades = _asks_for_websocket(visit)
         visit.request = visit.request._replace(headers=filtered.headers)
         return Forward(
             upstream=self._upstreams[backend],
@@ -136,25 +175,70 @@ class Router:
             send_body=True,
             max_body=visit.max_body(),
             connect_s=CONNECT_TIMEOUT_S,
-            read_s=READ_TIMEOUT_S,
+            read_s=READ_TIMEOUT_S if timeouts is None else None,
             tries=0,  # no limit
             retry_on=frozenset(("error", "timeout")),
             ends_with_client=True,
             responses=_FORWARDING,
+            total_s=limits.request_s,
+            attempt_s=limits.backend_request_s,
+            upgrades=upgrades,
         )
 
+    def _add_mirrors(
+        self, visit: Visit, match: Match, request: Request, backend_index: int | None
+    ) -> None:
+        """Arrange that a request's copies are sent when its body has arrived."""
+        copies = []
+        for mirror, copied in mirrored_requests(match, request, backend_index):
+            backend = mirror.backend
+            if not backend.problem and is_sampled(mirror, visit.request.identifier):
+                copies.append(Copy(backend, self._upstreams[backend], copied))
 
-def by_weight(backends: Sequence[Backend], draw: int) -> Backend | None:
-    """Return the backend into whose share a large random number falls; None without weights."""
+        def send_copies(body: bytes) -> None:
+            for copy in copies:
+                self._send_copy(copy, body)
+
+        if copies:
+            visit.on_body = send_copies
+
+
+def by_weight(backends: Sequence[Backend], draw: int) -> int | None:
+    """Return the index of the backend whose share has a large random number; None if none has."""
     total_weight = sum(backend.weight for backend in backends)
     if total_weight == 0:
         return None
     position = draw % total_weight
-    for backend in backends:
+    for index, backend in enumerate(backends):
         if position < backend.weight:
-            return backend
+            return index
         position -= backend.weight
     return None
+
+
+def copy_headers(request: Request, body: bytes) -> list[tuple[str, str]]:
+    """Return the headers with which a copy is sent, on a dedicated connection."""
+    headers = _FORWARDING._replace(drops=("expect",)).apply(request.headers)
+    if not header_values(headers, "Host"):
+        headers.append(("Host", request.host))
+    if body or request.method in _METHODS_WITH_BODY:
+        headers.append(("Content-Length", str(len(body))))
+    return [*headers, ("Connection", "close")]
+
+
+def is_sampled(mirror: Mirror, request_id: str) -> bool:
+    """Return whether a mirror copies a request, independently of the backend and other mirrors."""
+    digest = hashlib.sha256(f"{request_id} {mirror.place}".encode()).digest()
+    return int.from_bytes(digest) % mirror.denominator < mirror.numerator
+
+
+def _asks_for_websocket(visit: Visit) -> bool:
+    request = visit.request
+    return (
+        request.protocol == "HTTP/1.1"
+        and request.header("Upgrade").lower() == "websocket"
+        and "upgrade" in connection_options(request.headers)
+    )
 
 
 def _upstream_of(backend: Backend) -> Upstream:

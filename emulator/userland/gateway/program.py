@@ -13,6 +13,7 @@ from podwire.emulator.kube.gateway.kinds import GATEWAYS
 from podwire.emulator.kube.gateway.references import INPUTS, GatewaySnapshot, target_of
 from podwire.emulator.userland.gateway.certificates import TLS_SECRETS, Certificates
 from podwire.emulator.userland.gateway.core import Router, configuration
+from podwire.emulator.userland.gateway.mirroring import Mirroring
 from podwire.emulator.userland.ingress.program import (
     DEBOUNCE_S,
     NGINX_VERSION,
@@ -45,13 +46,17 @@ class _Proxy:
             informer.add_handler(lambda *_: self._changed.set())
         self._certificates = Certificates(secrets.lister)
         self._attacher = Attacher()
-        self._router = router = Router()
+        self._mirroring = Mirroring(ctx)
+        self._router = router = Router(self._mirroring.send)
         self._master = Master(ctx, NGINX_VERSION, CONFIG, "", router.handle, router.serves_name)
         self._written: dict[str, bytes] = {}
 
     async def run(self) -> int:
         """Serve until nginx exits, and return its exit code."""
-        return await serve_and_follow(self._master, self._shared, self._update, self._follow)
+        try:
+            return await serve_and_follow(self._master, self._shared, self._update, self._follow)
+        finally:
+            await self._mirroring.close()
 
     async def _follow(self, master: Master) -> None:
         """Apply each batch of changes, and reload nginx if its listeners have changed."""

@@ -11,11 +11,14 @@ from aiohttp import web
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.http_head import encode_head
 from podwire.emulator.base.tls.webhooks import trusting
+from podwire.emulator.net.aio.relay import join
 from podwire.emulator.net.aio.stack_http import ClientClosedError, while_connected
+from podwire.emulator.net.aio.taken_over import taken_over
 from podwire.emulator.userland.nginx import connections
 from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
-from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers
+from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers, with_upgrade
 from podwire.emulator.userland.nginx.core.response import (
     NO_ANSWER,
     Attempt,
@@ -50,6 +53,7 @@ MAX_KEPT_BODY_BYTES: Final = 8 * 1024 * 1024
 MAX_NUMBERED_CONNECTIONS: Final = 1024
 # The status in the log if the client does not wait for the answer.
 CLIENT_CLOSED: Final = 499
+SWITCHING_PROTOCOLS: Final = 101
 # Requests with these methods are sent to a second server even if the first may have done them.
 _REPEATABLE: Final = frozenset(("GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"))
 _LEVELS: Final = ("debug", "info", "notice", "warn", "error", "crit", "alert", "emerg")
@@ -145,9 +149,10 @@ class ConfiguredSite:
         finally:
             self._site.open -= 1
             self._table.release()
-        if not isinstance(answer, Response) or not (
-            encoded := connections.encode(head.method, answer, self._ctx.files)
-        ):
+        encoded = None
+        if isinstance(answer, Response) and visit.on_body is None:
+            encoded = connections.encode(head.method, answer, self._ctx.files)
+        if not isinstance(answer, Response) or not encoded:
             self._site.requests -= 1  # ``handle`` counts it
             self._deferred[visit.request.client] = visit.request.identifier
             return False
@@ -173,6 +178,10 @@ class ConfiguredSite:
         visit = self._visit(head, request.transport, request.content_length or 0)
         try:
             outcome = _begin(visit)
+            if isinstance(outcome, Response) and visit.on_body is not None:
+                watch = while_connected if request.body_exists else contextlib.nullcontext
+                async with watch(request):
+                    await self._receive_body(request, visit, visit.max_body())
             # The answer to an error may come from another server, and that may fail as well.
             while isinstance(outcome, Forward):
                 watch = while_connected if outcome.ends_with_client else contextlib.nullcontext
@@ -222,15 +231,25 @@ class ConfiguredSite:
 
     # -- proxied requests ----------------------------------------------------------------------
 
+    async def _receive_body(self, request: web.BaseRequest, visit: Visit, max_bytes: int) -> bool:
+        """Read the request's body, and pass it to the handler's hook; False if it is too large."""
+        if not visit.body and request.body_exists:
+            body = await _read_body(request, min(max_bytes, MAX_KEPT_BODY_BYTES))
+            if body is None:
+                return False
+            visit.body = self._bodies.keep(body)
+        if visit.on_body is not None:
+            visit.on_body(visit.body)
+        return True
+
     async def _forward(
         self, request: web.BaseRequest, visit: Visit, forward: Forward
     ) -> web.StreamResponse | Response | Forward:
-        if not visit.body and request.body_exists:
-            body = await _read_body(request, min(forward.max_body, MAX_KEPT_BODY_BYTES))
-            if body is None:
-                visit.log_error("client intended to send too large chunked body")
-                return visit.fail(413)
-            visit.body = body = self._bodies.keep(body)
+        if not await self._receive_body(request, visit, forward.max_body):
+            visit.log_error("client intended to send too large chunked body")
+            return visit.fail(413)
+        loop = asyncio.get_running_loop()
+        began = loop.time()
         group = forward.upstream
         if group is None:
             try:
@@ -264,25 +283,42 @@ class ConfiguredSite:
                 return visit.fail(500)
             failed = True
             try:
-                async with Exchange(
-                    self._ctx.network,
-                    peer.host,
-                    peer.port,
-                    # nginx does not check the certificates of upstream servers.
-                    tls=trusting(b"", checks=False) if forward.tls else None,
-                    server_name=forward.host if forward.tls else "",
-                ) as exchange:
+                async with (
+                    asyncio.timeout_at(
+                        forward.deadline(began=began, now=loop.time())
+                    ) as time_limit,
+                    Exchange(
+                        self._ctx.network,
+                        peer.host,
+                        peer.port,
+                        # nginx does not check the certificates of upstream servers.
+                        tls=trusting(b"", checks=False) if forward.tls else None,
+                        server_name=forward.host if forward.tls else "",
+                    ) as exchange,
+                ):
                     head = await self._send_upstream(exchange, visit, forward, attempt, now)
                     attempt.status = head.status
                     again = f"http_{head.status}" in forward.retry_on
                     if again and more:
                         continue
                     failed = again
+                    if head.status == SWITCHING_PROTOCOLS:
+                        # The time limits end with the handshake.
+                        time_limit.reschedule(None)
+                        await _tunnel(request, visit, forward, exchange, head)
                     return await self._relay(request, visit, forward, exchange, head)
             except asyncio.CancelledError:
                 # A client that gives up does not count towards the server's max_fails.
                 failed = False
                 raise
+            except TimeoutError:
+                visit.now_s = self._ctx.clock.time()
+                visit.log_error("the request has exceeded its time limit", upstream=where)
+                if visit.head_bytes:
+                    # The response has begun, and the client must see that it is incomplete.
+                    return _abort(request)
+                attempt.status = 504
+                return visit.fail(504)
             except _UpstreamError as error:
                 attempt.status = error.status
                 visit.now_s = self._ctx.clock.time()
@@ -309,6 +345,8 @@ class ConfiguredSite:
             doing = "reading response header from upstream"
             async with asyncio.timeout(forward.read_s):
                 headers = request_headers(visit)
+                if forward.upgrades:
+                    headers = with_upgrade(headers)
                 body = visit.body if forward.send_body else b""
                 await exchange.send(
                     forward.method, forward.target, headers, body, version=forward.version
@@ -328,7 +366,7 @@ class ConfiguredSite:
             reason = linux.reason(error)
             text = f"{call} failed ({linux.errno_of(error)}: {reason}) while {doing}"
             raise _UpstreamError(502, "error", text, sent=doing[0] == "r") from None
-        if head.status == 101:
+        if head.status == SWITCHING_PROTOCOLS and not forward.upgrades:
             text = f"an upgraded connection is not emulated while {doing}"
             raise _UpstreamError(502, "invalid_header", text, sent=True)
         attempt.header_time = f"{clock.time() - began_s:.3f}"
@@ -397,6 +435,22 @@ def _begin(visit: Visit) -> Response | Forward:
     except UsageError as error:  # of a regular expression
         visit.log_error(str(error))
         return visit.fail(500)
+
+
+async def _tunnel(
+    request: web.BaseRequest, visit: Visit, forward: Forward, exchange: Exchange, head: Head
+) -> None:
+    """Pass on a server's response 101, and then carry bytes until one side closes.
+
+    It ends by raising CancelledError, by which aiohttp forgets the connection.
+    """
+    visit.status = head.status
+    headers = tuple(forward.responses.apply(head.headers))
+    if visit.filter_headers is not None:
+        headers = visit.filter_headers(headers)
+    response = encode_head(f"HTTP/1.1 {head.status} {head.reason}", with_upgrade(headers))
+    async with taken_over(request, response) as client:
+        await join(client, exchange.streams)
 
 
 def _head_bytes(answer: Response) -> int:

@@ -1,9 +1,15 @@
-"""The built-in Gateway and the real Traefik serve the same routes in one cluster."""
+"""The built-in Gateway and the real Traefik serve the same routes in one cluster.
+
+Traefik 3.7.1 ignores the filters of backends and ``timeouts``, and fails the requests of a rule
+with a mirror.  For these it gets an equivalent: the same filters in the rule, or its own settings.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import random
 from asyncio.subprocess import DEVNULL
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
@@ -13,6 +19,8 @@ import pytest
 
 from podwire import Cluster
 from tests.support.cluster.joined_programs import skip_without_namespaces
+from tests.support.gateway_app import App
+from tests.support.gateway_generator import generate, without_backend_filters
 from tests.support.gateways import (
     GROUP,
     Object,
@@ -22,7 +30,10 @@ from tests.support.gateways import (
     gateway,
     grant,
     listener,
+    mirror,
+    modifier,
     reasons,
+    regex,
     resource,
     route,
     rule,
@@ -31,6 +42,7 @@ from tests.support.paths import PEERS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from pathlib import Path
 
 TRAEFIK = PEERS / "traefik/bin/traefik"
 pytestmark = [
@@ -62,6 +74,7 @@ def prefix(value: str) -> Object:
 
 FULL = {"type": "ReplaceFullPath", "replaceFullPath": "/full"}
 SET_MARK = filter_of("RequestHeaderModifier", set=[{"name": "Mark", "value": "set"}])
+SET_OUT = modifier("Response", Out="set")
 ROUTES = [
     both("paths", rule("a", "/x"), rule("b", "/x/y/"), rule("c", "=/x")),
     both(
@@ -96,6 +109,19 @@ ROUTES = [
         "grants",
         split("/granted", backend("far", namespace="kube-public")),
         split("/denied", backend("secret", namespace="kube-public")),
+    ),
+    both(
+        "expressions",
+        {"matches": [{"path": regex("^/x.*$")}], "backendRefs": [backend("a")]},
+        {"matches": [{"path": regex("^/x/longer.*$")}], "backendRefs": [backend("b")]},
+        rule("c", "=/x/longer"),
+    ),
+    both(
+        "filters",
+        rule("", "/moved", filters=[SET_OUT, filter_of("RequestRedirect", hostname="b.test")]),
+        rule("missing", "/missing", filters=[SET_OUT]),
+        rule("a", "/in-time") | {"timeouts": {"request": "30s", "backendRequest": "20s"}},
+        rule("a", "/unlimited") | {"timeouts": {"request": "0s"}},
     ),
     both("kube-public/foreign", rule("far")),
     both("section", rule("a"), section="absent"),
@@ -139,11 +165,22 @@ GET grants.test /granted
 GET grants.test /granted/x
 GET grants.test /denied
 GET grants.test /
+GET expressions.test /xy
+GET expressions.test /x/longer/y
+GET expressions.test /x/longer
+GET expressions.test /y/x
+GET filters.test /moved
+GET filters.test /missing
+GET filters.test /in-time?delay=10ms
+GET filters.test /unlimited?delay=10ms
+GET paths.test /x Mark=
+GET paths.test /x Mark=private Connection=Mark
 GET foreign.test /
 GET section.test /
 GET wild.test /
 GET unknown.test /
 """.splitlines()
+REQUESTS.append(f"GET paths.test /x Cookie={'c' * 9000}")
 
 
 def definition(kind: str, plural: str) -> Object:
@@ -164,27 +201,30 @@ def definition(kind: str, plural: str) -> Object:
 
 
 async def outcome(http: aiohttp.ClientSession, address: str, line: str) -> tuple[Any, ...]:
-    """Return the status, and the location or what the backend received."""
+    """Return the status, and the header Out, and the location or what the backend received."""
     method, host, target, *pairs = line.split()
     port = WILD_PORT if host.endswith("wild.test") else PORT
     headers = {"Host": f"{host}:{port}", **dict(each.split("=") for each in pairs)}
     url = f"http://{address}:{port}{target}"
     async with http.request(method, url, headers=headers, allow_redirects=False) as response:
+        out = ",".join(response.headers.getall("Out", ()))
         if response.status != 200:
             # Traefik leaves out an unchanged scheme, which means the same.
             location = response.headers.get("Location")
-            return response.status, location and urljoin("http:", location)
+            return response.status, out, location and urljoin("http:", location)
         seen = await response.json()
-        return 200, seen["pod"], seen["host"], seen["path"], seen["headers"].get("Mark")
+        # A list in one line means the same as a line for each value.
+        marks = ",".join(seen["headers"].get("Mark", ["(none)"]))
+        return 200, out, seen["pod"], seen["host"], seen["path"], marks
 
 
-async def conditions(cluster: Cluster, name: str) -> Object:
+async def conditions(cluster: Cluster, name: str, routes: list[Object]) -> Object:
     """Return the conditions of a Gateway and of its routes, where the specification decides."""
     status = (await cluster.get(f"gateway/{name}"))["status"]
     found: Object = {"gateway": reasons(status)}
     for each in status.get("listeners", ()):
         found[f"listener {each['name']}"] = each["attachedRoutes"], reasons(each)["Accepted"]
-    for meta in (each[name]["metadata"] for each in ROUTES):
+    for meta in (each[name]["metadata"] for each in routes):
         stored = await cluster.get(f"httproute/{meta['name']}", namespace=meta["namespace"])
         parents = stored.get("status", {}).get("parents", ())
         found[meta["name"].removesuffix(name)] = [reasons(each) for each in parents]
@@ -206,8 +246,16 @@ async def agreed(observe: Callable[[str], Awaitable[Object]]) -> Object:
     return ours
 
 
-async def test_responses_and_conditions_equal_traefiks() -> None:
+@pytest.mark.thorough("20")
+@pytest.mark.parametrize("generated", [1, 20])
+async def test_responses_and_conditions_equal_traefiks(generated: int) -> None:
     skip_without_namespaces()
+    routes, requests = [*ROUTES], [*REQUESTS]
+    for seed in range(generated):
+        rules, lines = generate(random.Random(seed), f"seed{seed}.test", count=10)
+        theirs = both(f"seed{seed}", *map(without_backend_filters, rules))["traefik"]
+        routes.append(both(f"seed{seed}", *rules) | {"traefik": theirs})
+        requests += lines
     listeners = listener("any", PORT), listener("wild", WILD_PORT, hostname="*.wild.test")
     argv = [
         str(TRAEFIK),
@@ -227,7 +275,7 @@ async def test_responses_and_conditions_equal_traefiks() -> None:
                 *(each for name in "abc" for each in echo(name)),
                 *(each for name in ("far", "secret") for each in echo(name, "kube-public")),
                 grant("kube-public", "HTTPRoute", "Service", name="far"),
-                *(each for copies in ROUTES for each in copies.values()),
+                *(each for copies in routes for each in copies.values()),
             ]
         )
         for name in "abc":
@@ -237,7 +285,7 @@ async def test_responses_and_conditions_equal_traefiks() -> None:
             cluster.run(argv, name="traefik", port=PORT, stdout=DEVNULL),
             cluster.session() as http,
         ):
-            await agreed(lambda name: conditions(cluster, name))
+            await agreed(lambda name: conditions(cluster, name, routes))
             addresses = {
                 "podwire": (await cluster.get("gateway/podwire"))["status"]["addresses"][0][
                     "value"
@@ -246,7 +294,83 @@ async def test_responses_and_conditions_equal_traefiks() -> None:
             }
 
             async def responses(name: str) -> Object:
-                return {line: await outcome(http, addresses[name], line) for line in REQUESTS}
+                return {line: await outcome(http, addresses[name], line) for line in requests}
 
             found = await agreed(responses)
     assert {each[0] for each in found.values()} == {200, 301, 302, 404, 500}
+
+
+def own_settings(addresses: dict[str, str]) -> Object:
+    """Return Traefik's configuration for the route of the next test."""
+    services: Object = {
+        name: {"loadBalancer": {"servers": [{"url": f"http://{ip}"}], "serversTransport": "t"}}
+        for name, ip in addresses.items()
+    }
+    mirrors = [{"name": name, "percent": percent} for name, percent in MIRRORS.items()]
+    services["all"] = {"mirroring": {"service": "app", "mirrors": mirrors}}
+    return {
+        "routers": {"all": {"rule": "PathPrefix(`/`)", "service": "all"}},
+        "services": services,
+        "serversTransports": {"t": {"forwardingTimeouts": {"responseHeaderTimeout": "2s"}}},
+    }
+
+
+MIRRORS = {"copy": 100, "never": 0, "slow": 100}
+
+
+@pytest.mark.thorough
+async def test_mirrors_timeouts_and_websockets_equal_traefiks(tmp_path: Path) -> None:
+    skip_without_namespaces()
+    apps = {"app": App(), "copy": App(), "never": App(), "slow": App(delay_s=10)}
+    filters = [mirror(name, percent=percent) for name, percent in MIRRORS.items()]
+    tested = rule("app", filters=filters) | {"timeouts": {"backendRequest": "2s"}}
+    rng = random.Random(1)
+    requests = [("GET", "/?wait=4", b"")]
+    for number in range(12):
+        method = rng.choice(["GET", "POST", "PUT", "DELETE"])
+        requests.append((method, f"/{number}?a=%2F", rng.randbytes(rng.choice([0, 9, 70_000]))))
+
+    async with Cluster(nodes=1) as cluster, contextlib.AsyncExitStack() as stack:
+        await cluster.apply([gateway("edge", listener("http", PORT)), route("r", tested)])
+        addresses = {}
+        for name, app in apps.items():
+            await stack.enter_async_context(cluster.serve(app.app, name=name, port=80))
+            addresses[name] = (await cluster.get(f"pod/{name}"))["status"]["podIP"]
+        settings = tmp_path / "settings.yaml"
+        settings.write_text(json.dumps({"http": own_settings(addresses)}))
+        argv = [
+            str(TRAEFIK),
+            f"--providers.file.filename={settings}",
+            "--global.checknewversion=false",
+            f"--entrypoints.any.address=:{PORT}",
+        ]
+        await stack.enter_async_context(
+            cluster.run(argv, name="traefik", port=PORT, stdout=DEVNULL)
+        )
+        http = await stack.enter_async_context(cluster.session())
+        edge = await cluster.wait("gateway/edge", "condition=Programmed")
+        proxies = {
+            "podwire": edge["status"]["addresses"][0]["value"],
+            "traefik": (await cluster.get("pod/traefik"))["status"]["podIP"],
+        }
+
+        async def observe(name: str) -> Object:
+            url, found = f"http://{proxies[name]}:{PORT}", {}
+            async with http.ws_connect(f"{url}/socket") as socket:
+                await asyncio.sleep(2.5)  # longer than the timeout
+                await socket.send_str("late")
+                found["socket"] = await socket.receive_str()
+            for app in apps.values():
+                app.requests.clear()
+            for method, target, body in requests:
+                async with http.request(method, url + target, data=body) as response:
+                    found[target] = response.status
+            async with asyncio.timeout(DEADLINE_S):
+                await apps["slow"].received(len(requests))
+                await apps["copy"].received(len(requests))
+            return found | {name: sorted(app.requests) for name, app in apps.items()}
+
+        found = await agreed(observe)
+    assert [found[target] for _, target, _ in requests] == [504] + [200] * 12
+    assert (found["socket"], found["never"]) == ("LATE", [])
+    assert found["app"] == found["copy"] == found["slow"]

@@ -24,7 +24,17 @@ from tests.support.gateway_snapshots import (
     with_metadata,
     with_status,
 )
-from tests.support.gateways import Object, backend, gateway, grant, listener, resource, route
+from tests.support.gateways import (
+    Object,
+    backend,
+    gateway,
+    grant,
+    listener,
+    mirror,
+    regex,
+    resource,
+    route,
+)
 
 if TYPE_CHECKING:
     import random
@@ -40,13 +50,15 @@ RANDOM = st.randoms(use_true_random=True)
 
 def draw_match(rng: random.Random) -> Object:
     path_type = rng.choice(["Exact", "PathPrefix", "PathPrefix", "RegularExpression"])
-    value = rng.choice(["/a.*", "/.b"] if path_type == "RegularExpression" else PATHS[:-1])
+    value = rng.choice(
+        ["/a.*", "/.b", "/ab?/?", "/a/b|/"] if path_type == "RegularExpression" else PATHS[:-1]
+    )
     match: Object = {"path": {"type": path_type, "value": value}}
     if rng.random() < 0.2:
         match["method"] = rng.choice(["GET", "PUT"])
     for field in ("headers", "queryParams"):
         match[field] = [
-            rng.choice([{"value": rng.choice(VALUES)}, {"type": "RegularExpression", "value": "."}])
+            rng.choice([{"value": rng.choice(VALUES)}, regex(rng.choice([".", "1.*", "1?2"]))])
             | {"name": name}
             for name in rng.choices("xXy", k=rng.choice([0, 0, 0, 1, 2]))
         ]
@@ -99,7 +111,8 @@ def rank_if_met(match: Object, request: Request) -> tuple[int, ...] | None:
     if not all(checks):
         return None
     path_type = ["PathPrefix", "RegularExpression", "Exact"].index(wanted["type"])
-    length = len(wanted["value"].rstrip("/"))
+    is_expression = wanted["type"] == "RegularExpression"
+    length = len(wanted["value"] if is_expression else wanted["value"].rstrip("/"))
     return path_type, length, "method" in match, len(headers), len(parameters)
 
 
@@ -148,7 +161,7 @@ def draw_object(rng: random.Random) -> Object:
     """Return a version of one of a few objects that refer to each other."""
     namespace = rng.choice(["default", "shop"])
     target = backend(rng.choice("ab"), namespace=rng.choice(["default", "shop"]))
-    extra: Any = rng.choice([{}, {}, {"timeouts": {"request": "1s"}}])
+    extra: Any = rng.choice([{}, {"filters": [mirror("b")]}, {"retry": {"attempts": 1}}])
     service_key = f"{namespace}/{rng.choice('ab')}"
     a_route = route(
         f"{namespace}/r{rng.randint(0, 2)}",

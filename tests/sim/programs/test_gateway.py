@@ -193,6 +193,10 @@ async def test_other_controllers_and_definitions_are_left_alone(podwire_cluster:
     both = route("r", far, parents=[{"name": "theirs"}, {"name": "edge"}])
     await settle(cluster, other, gateway("theirs", listener("http"), of_class="other"), both)
     assert reasons(await status(cluster, CLASSES, "podwire")) == {"Accepted": "True Accepted"}
+    own_class = resource("GatewayClass", "own", controllerName="podwire.dev/gateway-controller")
+    await settle(cluster, own_class)
+    features = (await status(cluster, CLASSES, "own"))["supportedFeatures"]
+    assert {"name": "HTTPRouteRequestMirror"} in features
     assert reasons(await status(cluster, CLASSES, "other")) == {"Accepted": "Unknown Pending"}
     assert await status(cluster, ROUTES, "r") == {}
     with pytest.raises(ApiError, match="not found"):
@@ -218,8 +222,7 @@ async def test_other_controllers_and_definitions_are_left_alone(podwire_cluster:
     await settle(cluster)
     assert await fetch(cluster, url) == (500, None)
 
-    mirror = filter_of("RequestMirror", backendRef=backend("far"))
-    await settle(cluster, route("r", rule("far", filters=[mirror])))
+    await settle(cluster, route("r", rule("far") | {"retry": {"attempts": 2}}))
     _, own = (await status(cluster, ROUTES, "r"))["parents"]
     assert reasons(own)["Accepted"] == "False UnsupportedValue"
     assert await fetch(cluster, url) == (404, None)

@@ -8,7 +8,7 @@ from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.gateway.kinds import CLASS_NAME, CLASSES, CONTROLLER_NAME
-from podwire.emulator.kube.gateway.support import class_problem
+from podwire.emulator.kube.gateway.support import FEATURES, class_problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,7 +27,7 @@ def gateway_class() -> Object:
         "spec": {"controllerName": CONTROLLER_NAME},
     }
     conditions = stamped([condition("Accepted", None)], obj, old_status=None, now=0)
-    return obj | {"status": {"conditions": conditions}}
+    return obj | {"status": {"conditions": conditions, "supportedFeatures": _features()}}
 
 
 def plan_class(obj: Object, now: float) -> list[Patch]:
@@ -37,6 +37,22 @@ def plan_class(obj: Object, now: float) -> list[Patch]:
     accepted = condition("Accepted", class_problem(obj))
     conditions = stamped([accepted], obj, old_status=obj.get("status"), now=now)
     return update_status(CLASSES, obj, {"conditions": conditions})
+
+
+def plan_features(obj: Object) -> list[Patch]:
+    """Return the patch for ``supportedFeatures`` of a built-in class, if it needs one.
+
+    It is separate from the conditions, because older definitions prune or reject the field.
+    """
+    if dig(obj, "spec", "controllerName") != CONTROLLER_NAME:
+        return []
+    if dig(obj, "status", "supportedFeatures") == _features():
+        return []
+    return [Patch.status(CLASSES, obj, {"supportedFeatures": _features()})]
+
+
+def _features() -> list[Object]:
+    return [{"name": name} for name in FEATURES]
 
 
 def condition(type_: str, problem: GatewayProblem | None) -> Object:

@@ -13,7 +13,7 @@ from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.diagnosis.core.services.ingress_backends import Backend, existing_backend
 from podwire.emulator.diagnosis.core.services.ingresses import controller_services
 from podwire.emulator.kube.gateway.entrances import proxies_of
-from podwire.emulator.kube.gateway.tables import backends_of, tables_of
+from podwire.emulator.kube.gateway.tables import backends_of, mirror_backends_of, tables_of
 from podwire.emulator.userland.ingress.core.routes import is_controller, routes_of
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def _gateway_proxies(evidence: Evidence) -> Iterator[_Proxy]:
     gateways = evidence.derived(gateway_snapshot)
     for table in tables_of(gateways):
         route_backends = []
-        for _, reference in backends_of(table):
+        for _, reference in (*backends_of(table), *mirror_backends_of(table)):
             service = evidence.get("Service", reference.name, reference.namespace)
             if reference.problem or service is None:
                 continue

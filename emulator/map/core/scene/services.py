@@ -10,7 +10,7 @@ from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.gateway.entrances import proxies_of, published
 from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
-from podwire.emulator.kube.gateway.tables import backends_of, table_of
+from podwire.emulator.kube.gateway.tables import backends_of, mirror_backends_of, table_of
 from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
@@ -106,7 +106,7 @@ def summarize_gateway(gateway_key: str, gateway: Object, evidence: Evidence) -> 
     endpoints = {}
     for proxy_address in sorted(proxies_of(gateways, gateway) & pods.keys()):
         endpoints[object_key("pod", pods[proxy_address])] = True
-    for _, backend in backends_of(routing):
+    for _, backend in (*backends_of(routing), *mirror_backends_of(routing)):
         endpoints[key("service", backend.name, backend.namespace)] = bool(backend.endpoints)
     address = "pending"
     if addresses := only(published(gateway), evidence.version) or published(gateway):
@@ -132,6 +132,8 @@ def _route_lines(routing: Table) -> list[str]:
             accepted.add(label(parent.route))
     for route, backend in backends_of(routing):
         backends_by_route[label(route)].append(backend.name)
+    for route, backend in mirror_backends_of(routing):
+        backends_by_route[label(route)].append(f"{backend.name} (mirror)")
     lines = []
     for name, backends in backends_by_route.items():
         target = ", ".join(dict.fromkeys(backends))

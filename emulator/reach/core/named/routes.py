@@ -75,11 +75,28 @@ def _of_ingress(ingress: Object) -> Iterator[tuple[str, object, object, object]]
 
 def _of_gateway_route(route: Object) -> Iterator[tuple[str, object, object, object]]:
     for rule_index, rule in enumerate(items(route, "spec", "rules")):
-        for index, backend in enumerate(items(rule, "backendRefs")):
-            is_service = dig(backend, "kind") in (None, "Service") and not dig(backend, "group")
-            if is_service and dig(backend, "weight") != 0:
-                field = f"spec.rules[{rule_index}].backendRefs[{index}]"
+        for field, backend in _used_references(rule, f"spec.rules[{rule_index}]"):
+            if dig(backend, "kind") in (None, "Service") and not dig(backend, "group"):
                 yield field, dig(backend, "namespace"), dig(backend, "name"), dig(backend, "port")
+
+
+def _used_references(rule: object, path: str) -> Iterator[tuple[str, object]]:
+    """Yield the backends of a rule that get requests, and the mirrors that get copies."""
+    for index, backend in enumerate(items(rule, "backendRefs")):
+        if dig(backend, "weight") == 0:
+            continue
+        field = f"{path}.backendRefs[{index}]"
+        if all(dig(each, "type") != "RequestRedirect" for each in items(backend, "filters")):
+            yield field, backend
+        yield from _mirror_references(backend, field)
+    yield from _mirror_references(rule, path)
+
+
+def _mirror_references(rule_or_backend: object, path: str) -> Iterator[tuple[str, object]]:
+    for index, each_filter in enumerate(items(rule_or_backend, "filters")):
+        mirror = dig(each_filter, "requestMirror")
+        if mirror and 0 not in (dig(mirror, "percent"), dig(mirror, "fraction", "numerator")):
+            yield f"{path}.filters[{index}].requestMirror", dig(mirror, "backendRef")
 
 
 def is_for_mesh(route: Object) -> bool:

@@ -120,6 +120,12 @@ def request_headers(visit: Visit) -> Headers:
     return tuple(found)
 
 
+def with_upgrade(headers: Headers) -> Headers:
+    """Return the headers of a request or response that switches to the WebSocket protocol."""
+    kept = [(name, value) for name, value in headers if name.lower() != "connection"]
+    return (*kept, ("Connection", "Upgrade"), ("Upgrade", "websocket"))
+
+
 def relayed(visit: Visit, request: Forward, status: int, reason: str, headers: Headers) -> Outcome:
     """The answer to the client, for that of the other server; its body follows."""
     scope = visit.scope

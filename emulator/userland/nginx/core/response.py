@@ -53,13 +53,29 @@ class Forward:
     send_body: bool
     max_body: int
     connect_s: float
-    read_s: float
+    # The limit of each wait for the server; None for no limit.
+    read_s: float | None
     tries: int
     retry_on: frozenset[str]
     # False with ``proxy_ignore_client_abort on``.
     ends_with_client: bool
     # Which of the response's headers the client gets.
     responses: Forwarding
+    # nginx's directives have no equivalent of the following; they are for content handlers.
+    # The limits of all attempts together and of each one, up to the end of the response.
+    total_s: float | None = None
+    attempt_s: float | None = None
+    # Whether the client's request for a WebSocket is passed on.
+    upgrades: bool = False
+
+    def deadline(self, *, began: float, now: float) -> float | None:
+        """Return when an attempt that starts ``now`` expires; the first one ``began`` earlier."""
+        deadlines = []
+        if self.total_s is not None:
+            deadlines.append(began + self.total_s)
+        if self.attempt_s is not None:
+            deadlines.append(now + self.attempt_s)
+        return min(deadlines, default=None)
 
     def group(self, addresses: Sequence[str]) -> Upstream:
         """The servers behind a name that was looked up for this request."""

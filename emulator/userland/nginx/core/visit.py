@@ -27,6 +27,7 @@ from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 
 if TYPE_CHECKING:
     import re
+    from collections.abc import Callable
 
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.maps import Map
@@ -101,6 +102,10 @@ class Visit:
         self.errors: list[str] = []
         # True once the path is not the client's any more.
         self.internal = False
+        # The hooks of a content handler: one gets the request's whole body before any response, and
+        # the other may change the headers of that response.
+        self.on_body: Callable[[bytes], None] | None = None
+        self.filter_headers: Callable[[Headers], Headers] | None = None
         self._on_error_page = False
         self._changes = MAX_URI_CHANGES
         self._set: dict[str, str] = {}
@@ -479,6 +484,8 @@ class Visit:
             headers=headers,
             tail=tail,
         )
+        if self.filter_headers is not None:
+            sent = self.filter_headers(sent)
         self.sent_headers = sent
         reason = reason or _REASONS.get(status) or TITLES.get(status, "")
         return Response(status, reason, sent, body, keep_alive)

@@ -6,15 +6,25 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.kube.gateway.attachment import covers
-from tests.support.gateway_snapshots import BUILT_IN, attached, https, service, with_metadata
+from podwire.emulator.kube.gateway.attachment import Attacher, covers
+from tests.support.gateway_snapshots import (
+    BUILT_IN,
+    attached,
+    https,
+    service,
+    snapshot_of,
+    with_metadata,
+)
 from tests.support.gateways import (
     GROUP,
     Object,
     backend,
     filter_of,
     gateway,
+    grant,
     listener,
+    mirror,
+    regex,
     resource,
     route,
     rule,
@@ -265,24 +275,34 @@ def test_the_built_in_gateway_rejects_unsupported_listeners(
     assert attached(gateway("edge", tested, of_class="other")).listeners[0].rejected is None
 
 
-REGEX = {"type": "RegularExpression", "name": "a", "value": "."}
+GLOB = {"type": "Glob", "name": "a", "value": "*"}
+NEW_MIRROR = filter_of("RequestMirror", backendRef=backend("a"), new=True)
+NEW_LENGTH = filter_of("ResponseHeaderModifier", set=[{"name": "Content-length", "value": "1"}])
+UNCHUNKED = filter_of("ResponseHeaderModifier", remove=["Server", "Transfer-Encoding"])
 
 
 @pytest.mark.parametrize(
     ("second_rule", "part"),
     [
-        ({"timeouts": {"request": "1s"}}, "spec.rules[1].timeouts"),
+        ({"retry": {"attempts": 1}}, "spec.rules[1].retry"),
+        ({"timeouts": {"idle": "1s"}}, "spec.rules[1].timeouts.idle"),
         (
-            {"backendRefs": [backend("a"), backend("b", filters=[{}])]},
-            "spec.rules[1].backendRefs[1].filters",
+            {"backendRefs": [backend("a"), backend("b", filters=[filter_of("ExtensionRef")])]},
+            "the filter ExtensionRef in spec.rules[1].backendRefs[1].filters[0]",
         ),
-        ({"filters": [filter_of("RequestMirror")]}, "the filter RequestMirror in spec.rules[1]"),
-        ({"matches": [{"path": REGEX}] * 2}, "the match type RegularExpression in spec.rules[1]"),
-        ({"matches": [{"headers": [REGEX]}]}, "the match type RegularExpression in spec.rules[1]"),
+        ({"filters": [{"type": "CORS"}]}, "the filter CORS in spec.rules[1].filters[0]"),
+        ({"filters": [NEW_MIRROR]}, "spec.rules[1].filters[0].requestMirror.new"),
         (
-            {"matches": [{"queryParams": [REGEX]}]},
-            "the match type RegularExpression in spec.rules[1]",
+            {"filters": [NEW_LENGTH]},
+            "changing the response header Content-length in spec.rules[1].filters[0]",
         ),
+        (
+            {"filters": [UNCHUNKED]},
+            "changing the response header Transfer-Encoding in spec.rules[1].filters[0]",
+        ),
+        ({"matches": [{"path": GLOB}] * 2}, "the match type Glob in spec.rules[1]"),
+        ({"matches": [{"headers": [GLOB]}]}, "the match type Glob in spec.rules[1]"),
+        ({"matches": [{"queryParams": [GLOB]}]}, "the match type Glob in spec.rules[1]"),
     ],
 )
 def test_only_the_built_in_gateway_rejects_unsupported_rules(
@@ -303,3 +323,67 @@ def test_the_built_in_gateway_rejects_unknown_fields_of_a_route() -> None:
     tested["spec"]["useDefaultGateways"] = "All"
     (parent,) = attached(gateway("edge", listener("http")), tested).parents
     assert parent.problem == ("UnsupportedValue", f"{UNSUPPORTED} spec.useDefaultGateways")
+
+
+@pytest.mark.parametrize(
+    ("match", "field"),
+    [
+        ({"path": regex("/(?=a)")}, "path"),
+        ({"headers": [regex("a", name="a"), regex("a)(b", name="b")]}, "headers[1]"),
+        ({"queryParams": [regex("*", name="q")]}, "queryParams[0]"),
+    ],
+)
+def test_an_invalid_expression_rejects_its_route(match: Object, field: str) -> None:
+    tested = route("r", rule("web", "/(*"), {"matches": [{}, match]})
+    (parent,) = attached(gateway("edge", listener("http")), tested).parents
+    assert (parent.problem.reason, parent.hostnames) == ("UnsupportedValue", {})
+    assert parent.problem.message.startswith(
+        f"spec.rules[1].matches[1].{field} is not a valid RE2 expression: error parsing regexp: "
+    )
+
+
+@pytest.mark.parametrize(
+    ("stored", "field"),
+    [
+        ({"timeouts": {"request": 5}}, "timeouts.request"),
+        ({"timeouts": {"backendRequest": "1.5s"}}, "timeouts.backendRequest"),
+        ({"filters": [filter_of("RequestMirror")]}, "filters[0].requestMirror.backendRef"),
+        ({"filters": [mirror("a", percent="5")]}, "filters[0].requestMirror.percent"),
+        (
+            {"filters": [mirror("a", fraction={"numerator": 0, "denominator": 0})]},
+            "filters[0].requestMirror.fraction.denominator",
+        ),
+        ({"backendRefs": [backend("a", filters=[{}])]}, "backendRefs[0].filters[0].type"),
+        (
+            {"backendRefs": [backend("a", filters=[{"type": "URLRewrite"}])]},
+            "backendRefs[0].filters[0]",
+        ),
+        (
+            {"backendRefs": [backend("a", filters=[filter_of("RequestRedirect", scheme="ftp")])]},
+            "backendRefs[0].filters[0].requestRedirect.scheme",
+        ),
+    ],
+)
+def test_a_malformed_route_that_earlier_definitions_stored_is_rejected(
+    stored: Object, field: str
+) -> None:
+    for of_class in ("podwire", "other"):
+        edge = gateway("edge", listener("http"), of_class=of_class)
+        (parent,) = attached(edge, route("r", stored)).parents
+        assert parent.problem.reason == "UnsupportedValue"
+        assert parent.problem.message.startswith(f"spec.rules[0].{field}: ")
+
+
+def test_an_invalid_mirror_is_unresolved_but_does_not_reject_its_route() -> None:
+    far = filter_of("RequestMirror", backendRef=backend("far", namespace="b"))
+    tested = route("r", {"backendRefs": [backend("web", filters=[far])]})
+    edge, attacher = gateway("edge", listener("http")), Attacher()
+    objects = [edge, tested, service("web")]
+    for added, reason in (
+        (service("other"), "RefNotPermitted"),
+        (grant("b", "HTTPRoute", "Service"), "BackendNotFound"),
+        (service("b/far"), None),
+    ):
+        objects.append(added)
+        (parent,) = attacher.attach(snapshot_of(*objects), edge).parents
+        assert (parent.problem, parent.unresolved and parent.unresolved.reason) == (None, reason)

@@ -18,7 +18,7 @@ from tests.support.gateway_snapshots import (
     with_metadata,
     with_status,
 )
-from tests.support.gateways import Object, gateway, listener, route, rule
+from tests.support.gateways import Object, gateway, listener, regex, route, rule
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,6 +33,8 @@ SHAPES: dict[str, Callable[[int], tuple[str, Object]]] = {
     "header values": lambda n: ("", rule("web", "/p1", headers={"h1": str(n)})),
     "header names": lambda n: ("", rule("web", "/p1", headers={f"h{n}": "1"})),
     "parameters": lambda n: ("", rule("web", "/p1", queryParams={"q": str(n)})),
+    "path expressions": lambda n: ("", {"matches": [{"path": regex(f"/p{n}/[a-z]+")}]}),
+    "header expressions": lambda n: ("", {"matches": [{"headers": [regex(f"{n}.*", name="h1")]}]}),
     "duplicates": lambda n: ("", rule("web", "/p1")),
 }
 REQUEST = Request(80, "www.h1.test", "/p1/x?q=1", headers=(("H1", "1"),))

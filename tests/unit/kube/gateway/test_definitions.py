@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import copy
 from typing import Any
 
 import pytest
 
+from podwire.emulator.kube.apimachinery.cel.schemas import SchemaRules
 from podwire.emulator.kube.apimachinery.schema.structural import fill_in, validate
 from podwire.emulator.kube.gateway.definitions import DEFINITIONS
-from tests.support.gateways import GROUP, Object, listener, resource
+from tests.support.gateways import (
+    GROUP,
+    Object,
+    backend,
+    filter_of,
+    listener,
+    mirror,
+    modifier,
+    resource,
+    rule,
+)
 
 SPECS = {definition["spec"]["names"]["kind"]: definition["spec"] for definition in DEFINITIONS}
 
@@ -175,3 +187,57 @@ def test_a_route_matches_everything_by_default() -> None:
             everything | {"filters": [{"requestRedirect": {"statusCode": 302}}]},
         ],
     }
+
+
+def errors(kind: str, **spec: Any) -> str:
+    """Return what the schema and its CEL rules reject."""
+    obj = defaulted(kind, **spec)
+    found = validate(obj, schema_at(kind)) or RULES[kind].validate(obj, None, transitions=False)
+    return "; ".join(map(str, found))
+
+
+RULES = {kind: SchemaRules(schema_at(kind)) for kind in ("Gateway", "HTTPRoute")}
+TO_ROOT = filter_of("URLRewrite", path={"type": "ReplacePrefixMatch", "replacePrefixMatch": "/"})
+
+
+@pytest.mark.parametrize(
+    ("fields", "error"),
+    [
+        ({"listeners": [listener("a", 1, "TCP", hostname="a.test")]}, "hostname must not be"),
+        ({"listeners": [listener("a", 1, "UDP", hostname="a.test")]}, "hostname must not be"),
+        ({"listeners": [listener("a", 1, "TLS")]}, "tls mode must be set"),
+        ({"addresses": [{"value": "1.1.1"}]}, "one and only one schema"),
+        ({"addresses": [{"type": "Hostname", "value": "a.test:80"}]}, "only valid characters"),
+        ({"addresses": [{"value": "::1"}, {"value": "::1"}]}, "must be unique"),
+        ({"addresses": [{"value": "::1"}, {}, {"type": "Hostname", "value": "*.test"}]}, ""),
+        ({"addresses": [{"value": "1.1.1.1"}, {"type": "a.test/own", "value": "any text"}]}, ""),
+    ],
+)
+def test_listeners_and_addresses_are_validated(fields: Object, error: str) -> None:
+    found = errors("Gateway", **{"gatewayClassName": "a", "listeners": [listener("a")]} | fields)
+    assert error in found
+    assert bool(found) is bool(error)
+
+
+@pytest.mark.parametrize(
+    ("tested", "error"),
+    [
+        ({"filters": [modifier("Request", remove=["a", "a"])]}, "Duplicate value"),
+        ({"filters": [modifier("Response"), modifier("Response")]}, "cannot be repeated"),
+        ({"filters": [mirror("a", percent=101)]}, "less than or equal to 100"),
+        ({"filters": [mirror("a", fraction={"numerator": 101})]}, "equal to denominator"),
+        ({"filters": [mirror("a", percent=1, fraction={"numerator": 1})]}, "Only one of"),
+        ({"filters": [filter_of("RequestMirror", backendRef={"name": "a"})]}, "Must have port"),
+        ({"filters": [mirror("a", percent=0), mirror("a", fraction={"numerator": 100})]}, ""),
+        ({"timeouts": {"request": "1"}}, "should match"),
+        ({"timeouts": {"request": "1s", "backendRequest": "1001ms"}}, "cannot be longer"),
+        ({"timeouts": {"request": "1s", "backendRequest": "1000ms"}}, ""),
+        ({"timeouts": {"request": "0ms", "backendRequest": "1h"}}, ""),
+        (rule("", "=/a") | {"backendRefs": [backend("a", filters=[TO_ROOT])]}, "one PathPrefix"),
+        (rule("", "/a") | {"backendRefs": [backend("a", filters=[TO_ROOT])]}, ""),
+    ],
+)
+def test_filters_and_timeouts_are_validated(tested: Object, error: str) -> None:
+    found = errors("HTTPRoute", rules=[copy.deepcopy(tested)])
+    assert error in found
+    assert bool(found) is bool(error)

@@ -15,7 +15,7 @@ from podwire.emulator.kube.gateway.matching import (
     routes_for_host,
 )
 from tests.support.gateway_snapshots import attached, https
-from tests.support.gateways import Object, filter_of, gateway, listener, route, rule
+from tests.support.gateways import Object, filter_of, gateway, listener, mirror, route, rule
 
 # Only other controllers accept regular expressions.
 EDGE = gateway("edge", listener("http"), listener("alt", 8080), https("tls"), of_class="other")
@@ -62,6 +62,9 @@ def test_paths_are_normalized(target: str, normalized: str) -> None:
         (path("RegularExpression", "/v[0-9]+"), ["/v1", "/v22?x"], ["/v", "/v1/a", "/a/v1"]),
         (path("RegularExpression", "/a|/b"), ["/a", "/b"], ["/ax", "/x/b"]),
         (path("RegularExpression", "/["), [], ["/", "/["]),
+        (path("RegularExpression", "/a%2e"), [], ["/ab"]),
+        (path("RegularExpression", r"/\Qa.b"), ["/a.b"], ["/axb", "/a.b/c"]),
+        (path("RegularExpression", "(?i)/a%c3%a9"), ["/Aé", "/%61%C3%A9"], ["/a"]),
         (
             {"queryParams": [regex("v", "[0-9]")]},
             ["/?v=1", "/?v=1&v=x"],
@@ -258,9 +261,9 @@ def test_a_rewrite_changes_the_path_or_the_host_and_keeps_the_query() -> None:
     assert filtered(request, filter_of("URLRewrite", path=FULL_PATH)) == request._replace(
         target="/new%20path?q"
     )
-    assert filtered(
-        request, filter_of("RequestMirror"), filter_of("URLRewrite", hostname="b.test")
-    ) == Request(80, "b.test", "/a/b?q", headers=(("X", "1"), ("Host", "b.test")))
+    assert filtered(request, mirror("copy"), filter_of("URLRewrite", hostname="b.test")) == Request(
+        80, "b.test", "/a/b?q", headers=(("X", "1"), ("Host", "b.test"))
+    )
 
 
 def entries(*pairs: str) -> list[Object]:

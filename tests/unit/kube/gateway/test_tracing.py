@@ -23,7 +23,16 @@ from tests.support.gateway_snapshots import (
     with_metadata,
     with_status,
 )
-from tests.support.gateways import Object, backend, filter_of, gateway, listener, route, rule
+from tests.support.gateways import (
+    Object,
+    backend,
+    filter_of,
+    gateway,
+    listener,
+    mirror,
+    route,
+    rule,
+)
 
 ADDRESS = "192.0.2.1"
 GET = Request(80, "a.test")
@@ -86,8 +95,9 @@ def test_a_plan_has_one_request_for_each_working_listener_hostname_and_match() -
         for host in ("a.test", "any.b.test")
         for target in ("/a", "/")
     ]
-    assert planned(tested, served) == Plan((ADDRESS,), tuple(requests))
-    assert planned(served, tested, port=443) == Plan((ADDRESS,), tuple(requests[4:]))
+    note = "rules[0] serves the request for rules[1] of HTTPRoute r"
+    assert planned(tested, served) == Plan((ADDRESS,), tuple(requests), note=note)
+    assert planned(served, tested, port=443) == Plan((ADDRESS,), tuple(requests[4:]), note=note)
 
 
 def regex(value: str) -> Object:
@@ -105,12 +115,15 @@ def regex(value: str) -> Object:
         ({"path": regex("^/api/.*")}, Request(80, "", "/api/")),
         ({"path": regex("/a(/b)?")}, Request(80, "", "/a")),
         ({"path": regex(".*")}, Request(80, "", "/")),
-        ({"path": regex("/v[0-9]")}, None),
+        ({"path": regex("/v[0-9]")}, Request(80, "", "/v1")),
+        ({"path": regex("/a^")}, None),
         ({"headers": [{"name": "Env", "value": "a"}]}, Request(80, "", headers=(("Env", "a"),))),
         ({"headers": [{"name": "Env", "value": "a\n"}]}, None),
-        ({"headers": [regex("a")]}, None),
+        ({"headers": [regex("a+|b")]}, Request(80, "", headers=(("n", "a"),))),
+        ({"headers": [regex(r"\sa")]}, None),
         ({"queryParams": [{"name": "q", "value": "a&b"}]}, Request(80, "", "/?q=a%26b")),
-        ({"queryParams": [regex("a")]}, None),
+        ({"queryParams": [regex(r"\d{2}&")]}, Request(80, "", "/?n=11%26")),
+        ({"queryParams": [regex("a^")]}, None),
         ({"method": "POST"}, None),
     ],
 )
@@ -420,6 +433,7 @@ def test_a_match_is_described_by_all_its_conditions() -> None:
     assert describe_match(match) == "PUT, Exact /a, header h=1, query q=2"
     assert describe_match({}) == "PathPrefix /"
     assert describe_match({"path": regex("/.*")}) == "RegularExpression /.*"
+    assert describe_match({"headers": [regex("a.")]}) == "PathPrefix /, header n~a."
 
 
 REASON = Reason("kind", "cause", "remedy")
@@ -450,3 +464,87 @@ def test_only_a_missing_listener_explains_a_tls_error() -> None:
         Decision((LISTENING,)),
     )
     assert [each.applies(0, is_tls_error=True) for each in decisions] == [True, False, False]
+
+
+def test_a_rule_that_an_expression_hides_gets_a_note() -> None:
+    hiding = {"matches": [{"path": regex("/.*")}]}
+    plan = planned(edge(), route("r", rule("web", "/a"), hiding))
+    assert plan.note == "rules[1] serves the request for rules[0] of HTTPRoute r"
+
+
+def test_a_404_is_explained_by_the_invalid_expression_that_was_meant_for_it() -> None:
+    tested = route("r", {"matches": [{"path": regex("/users/([0-9]+")}]})
+    meant = followed(tested, request=Request(80, "a.test", "/users/1"))
+    assert "matches[0].path is not a valid RE2 expression" in meant.reason.cause
+    assert "does not serve the host" in followed(tested).reason.cause
+
+
+def test_mirrors_are_shown_and_never_fail_a_request() -> None:
+    filters = mirror("copy", percent=25), mirror("cpy"), mirror("idle"), mirror("no", percent=0)
+    backends = (
+        backend("web", filters=[mirror("web")]),
+        backend("web", weight=0, filters=[mirror("unused")]),
+    )
+    tested = route("r", {"filters": [*filters], "backendRefs": [*backends]})
+    decision = followed(tested, *ready_service("copy"), service("idle"))
+    assert decision.stages[-1][1] == (
+        "Service web:80; mirrored to Service copy:80 (25 %), Service cpy:80 (invalid), "
+        "Service idle:80 (no ready endpoints), Service web:80"
+    )
+    assert (decision.reason, [each.name for each in decision.mirrors]) == (None, ["copy", "web"])
+    assert decision.notes == (
+        "HTTPRoute r has a mirror that gets no copies in rules[0].filters[1] (BackendNotFound): "
+        "the Service default/cpy does not exist; there is a Service copy",
+        "the mirror Service idle has no ready endpoints",
+    )
+
+
+def test_the_filters_of_a_backend_change_only_its_share_of_the_requests() -> None:
+    backends = [
+        backend("web", weight=2, filters=[filter_of("URLRewrite", hostname="in.test")]),
+        backend("idle", filters=[filter_of("RequestRedirect", hostname="b.test")]),
+        backend("api"),
+    ]
+    decision = followed(
+        route("r", {"backendRefs": backends}), service("idle"), *ready_service("api")
+    )
+    assert decision.reason is None
+    assert decision.stages[-1][1] == (
+        "Service web:80 (50 %, as in.test/), Service idle:80 (25 %, redirects to http://b.test/), "
+        "Service api:80 (25 %)"
+    )
+    hosts = [decision.request_for(each).host for each, _ in decision.backends]
+    assert hosts == ["in.test", "a.test"]
+
+
+def limited(**timeouts: str) -> Decision:
+    return followed(route("r", rule("web") | {"timeouts": timeouts}))
+
+
+def test_the_shorter_timeout_is_named_with_the_part_that_the_network_takes() -> None:
+    assert limited(request="0s", backendRequest="0ms").time_limit is None
+    decision = limited(request="1m", backendRequest="500ms")
+    assert decision.stages[1][1].endswith("PathPrefix /; timeout 500ms")
+    near, far, too_far = (decision.time_limit.why_exceeded("X", s) for s in (0.02, 0.1, 0.25))
+    assert near.cause == (
+        "HTTPRoute r allows less time than X needs to respond: "
+        "it has rules[0].timeouts.backendRequest of 500ms"
+    )
+    assert far.cause.startswith(f"{near.cause}, and the network alone takes 200ms")
+    assert ["latency" in each.remedy for each in (far, too_far)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("timeouts", "dead_endpoints", "is_in_time"),
+    [
+        ({"request": "11s"}, 2, True),
+        ({"request": "10s"}, 2, False),
+        ({"backendRequest": "6s"}, 2, True),
+        ({"backendRequest": "5s"}, 1, False),
+        ({"backendRequest": "5s"}, 0, True),
+    ],
+)
+def test_a_timeout_can_expire_before_another_endpoint_is_tried(
+    timeouts: dict[str, str], dead_endpoints: int, is_in_time: bool
+) -> None:
+    assert limited(**timeouts).time_limit.allows_retries(dead_endpoints, 5) is is_in_time

@@ -209,6 +209,23 @@ def test_the_backends_of_routes() -> None:
     ]
 
 
+def test_mirrors_that_get_copies_are_backends_and_redirected_backends_are_not() -> None:
+    def mirror(name: str, **share: Any) -> dict[str, Any]:
+        return {"requestMirror": {"backendRef": {"name": name, "port": 80}, **share}}
+
+    never = [mirror("none", percent=0), mirror("none", fraction={"numerator": 0}), None]
+    references = [
+        {"name": "moved", "port": 80, "filters": [mirror("own"), {"type": "RequestRedirect"}]},
+        {"name": "unused", "port": 80, "weight": 0, "filters": [mirror("none")]},
+    ]
+    rule = {"filters": [*never, mirror("some", percent=1)], "backendRefs": references}
+
+    assert [(each.rule, each.service) for each in backends(route("HTTPRoute", rules=[rule]))] == [
+        ("spec.rules[0].backendRefs[0].filters[0].requestMirror", "own"),
+        ("spec.rules[0].filters[3].requestMirror", "some"),
+    ]
+
+
 def test_a_controller_serves_only_its_class_or_gateway() -> None:
     def running(image: str, *args: str) -> dict[str, Any]:
         return {"spec": {"containers": [{"image": image, "args": list(args)}]}}

@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.controllers.gateway.core.classes import gateway_class, plan_class
+from podwire.agents.controllers.gateway.core.classes import gateway_class, plan_class, plan_features
 from podwire.agents.controllers.gateway.core.proxies import proxy_name
 from podwire.agents.controllers.gateway.core.status import RoutePlanner, plan_gateway
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.emulator.kube.gateway.attachment import attach
 from podwire.emulator.kube.gateway.kinds import CLASSES, GATEWAYS, ROUTES
+from podwire.emulator.kube.gateway.support import FEATURES
 from tests.support.gateway_snapshots import (
     BUILT_IN,
     OTHER,
@@ -56,8 +57,14 @@ def conditional(**status: Any) -> Object:
 def test_the_built_in_class_is_created_with_its_final_status() -> None:
     expected = resource("GatewayClass", "podwire", controllerName=BUILT_IN)
     accepted = condition("Accepted", generation=1, second=0)
-    assert gateway_class() == with_status(expected, conditions=[accepted])
-    assert plan_class(gateway_class(), now=5) == []
+    features = [{"name": name} for name in sorted(FEATURES)]
+    status = {"conditions": [accepted], "supportedFeatures": features}
+    assert gateway_class() == with_status(expected, **status)
+    assert plan_class(gateway_class(), now=5) == plan_features(gateway_class()) == []
+    assert plan_features(expected) == [
+        Patch(CLASSES, "", "podwire", {"status": {"supportedFeatures": features}}, "status")
+    ]
+    assert plan_features(resource("GatewayClass", "other", controllerName=OTHER)) == []
 
 
 def test_only_classes_of_the_built_in_controller_get_a_status() -> None:
