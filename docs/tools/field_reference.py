@@ -29,9 +29,9 @@ INTRODUCTION: Final = (
 )
 WARNED: Final = (
     "These fields are stored, so that real manifests apply. The object gets the Warning Event "
-    "`NotEmulated`, or `SCTPNotEmulated` for SCTP. The built-in API server also returns a "
-    "warning, which kubectl prints. With the real control plane there is only the Event, and none "
-    "for a field that only the built-in control plane ignores."
+    "`NotEmulated`, or `SCTPNotEmulated` for SCTP. The API server also returns a warning, which "
+    "kubectl prints. With the real control plane, a field that only the built-in control plane "
+    "ignores draws neither."
 )
 GATED: Final = (
     "The built-in API server drops these fields with a warning, because their feature gates are "
