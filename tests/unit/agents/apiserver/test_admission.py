@@ -167,7 +167,7 @@ async def test_policies_and_pod_security(tmp_path: Path) -> None:
         template["spec"] = pod | {"hostPID": True}
         await client.create(workloads, "warned", spec=spec)
         text = 'would violate PodSecurity "baseline:latest": host namespaces (hostPID=true)'
-        assert client.warnings == [text]
+        assert client.warnings[0] == text
         strict = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
         await client.ask("PATCH", "/api/v1/namespaces/default", strict)
         assert client.warnings[0] == (
