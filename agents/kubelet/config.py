@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import KubeletBehavior, Tools
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack_connector import Dialer
     from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import PulledImage
 
@@ -74,6 +75,9 @@ class KubeletConfig:
     max_pods: int = 110
     # Returns when packets pass between this node and the API server; requests wait for it.
     until_reachable: Callable[[], Awaitable[None]] | None = None
+    # Returns the network in which the API server's connections to pods start; called once, for the
+    # first one.  Without it, they start in the node's kernel.
+    api_server_network: Callable[[], Dialer] | None = None
     # More annotations of the Node, kept up to date; empty ones are removed.  Asked every second.
     annotations: Callable[[], Mapping[str, str]] = dict
 

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.net.aio.stack_connector import Dialer
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
@@ -367,6 +368,7 @@ class Services:
         )
         kubelet = dataclasses.replace(
             kubelet,
+            api_server_network=self._api_server_network,
             node_metrics=self._metrics,
             system_image=self._system_image,
             run_speaker=self._run_speaker_container,
@@ -417,6 +419,11 @@ class Services:
     def _report_annotations(self) -> None:
         if self.kubelet is not None:
             self.kubelet.node.resync()
+
+    def _api_server_network(self) -> Dialer:
+        from podwire.agents.node.boundary.api_server_dialer import api_server_dialer
+
+        return api_server_dialer(self.config, self.uplink.boundary, self.uplink.network)
 
     async def _until_reachable(self) -> None:
         """Return when packets pass between this node and the API server."""

@@ -1,6 +1,6 @@
 """HTTPS requests to webhooks: to a Service over the emulated network, or to a URL.
 
-The API server has no address in the emulated network, so a kubelet forwards requests to Services
+The API server is a process of the host, so a kubelet forwards requests to Services
 and verifies the certificate (agents/kubelet/api/http_proxy.py).
 """
 

@@ -1,7 +1,7 @@
 """Connections from the API server to Services of the cluster.
 
-The API server has no address in the emulated network, so it tunnels through the kubelet of the
-endpoint's node (agents/kubelet/api/tunnel.py).
+The API server is a process of the host, so it tunnels through a kubelet
+(agents/kubelet/api/tunnel.py).
 """
 
 from __future__ import annotations

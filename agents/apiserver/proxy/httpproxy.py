@@ -1,7 +1,7 @@
 """Proxies HTTP into the cluster: ``pods|services|nodes/NAME/proxy/PATH``.
 
 NAME may be ``scheme:name:port``.  Requests for a node go to its kubelet; those for pods and
-Services go through the kubelet of the pod's node (agents/kubelet/api/http_proxy.py).
+Services go through the kubelet that routes.py chooses (agents/kubelet/api/http_proxy.py).
 
 Source: k8s.io/kubernetes pkg/registry/core/{pod,service,node}, k8s.io/apimachinery util/proxy.
 """
@@ -14,8 +14,8 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
-from podwire.agents.apiserver.proxy.routes import service_endpoint
+from podwire.agents.apiserver.proxy.nodeproxy import next_chunk, node_of
+from podwire.agents.apiserver.proxy.routes import connecting_node, service_endpoint
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
@@ -106,7 +106,8 @@ def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Ad
         if not named:
             raise bad_request(f'no port named "{port}" in pod "{name}"')
         port = str(named[0])
-    return Address(nodes.kubelet(pod, name), f"/proxy/{scheme}/{ip}/{port}")
+    node = connecting_node(nodes, node_of(pod, name))
+    return Address(nodes.kubelet_of(node), f"/proxy/{scheme}/{ip}/{port}")
 
 
 def service_address(nodes: NodeProxy, service: Object, scheme: str, port: str) -> Address:
@@ -139,7 +140,8 @@ async def forward(
 ) -> web.StreamResponse:
     """Send a request on, and its answer back as it comes; links of pages stay ``behind`` a proxy.
 
-    Raises BrokenOffError if the answer ends too early, and aiohttp's errors if there is none.
+    Raises BrokenOffError if the answer ends too early, and aiohttp's errors or StatusError 503 if
+    there is none.
     ``headers`` are those that ``REQUESTS`` has passed, and the caller's own.
     """
     sent = [*headers]
@@ -157,6 +159,10 @@ async def forward(
     )
     response = StreamResponse(status=upstream.status, reason=upstream.reason)
     try:
+        if behind and UNREACHED in upstream.headers:
+            # As a Status, so that kubectl shows the reason.
+            reason = await upstream.content.read(LONGEST_PAGE)
+            raise unavailable(reason.decode(errors="replace"))
         response.headers.extend(_RESPONSES.apply(upstream.headers.items()))
         page = b""
         if behind and "Location" in upstream.headers:

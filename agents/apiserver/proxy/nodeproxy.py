@@ -115,10 +115,7 @@ class NodeProxy:
 
     def kubelet(self, pod: Object, name: str) -> str:
         """The base URL of the pod's kubelet; StatusError."""
-        node_name = dig(pod, "spec", "nodeName")
-        if not node_name:
-            raise bad_request(f"pod {name} does not have a host assigned")
-        return self.kubelet_of(str(node_name))
+        return self.kubelet_of(node_of(pod, name))
 
     async def stored(self, plural: str, namespace: str, name: str) -> Object:
         """An object of the core group; StatusError 404."""
@@ -164,6 +161,14 @@ class NodeProxy:
             return await stream(connection, "text/plain", produce)
         finally:
             upstream.close()
+
+
+def node_of(pod: Object, name: str) -> str:
+    """Return the name of a pod's node; raises StatusError 400."""
+    node_name = dig(pod, "spec", "nodeName")
+    if not node_name:
+        raise bad_request(f"pod {name} does not have a host assigned")
+    return str(node_name)
 
 
 async def next_chunk(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:

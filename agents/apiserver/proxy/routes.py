@@ -1,7 +1,8 @@
 """Decides through which node the API server reaches an address of the emulated network; pure.
 
-The API server is a process of the host, so a kubelet connects on its behalf.  The built-in API
-server and the real one's egress proxy (agents/apiserver/upstream/egress.py) both decide here.
+The API server is a process of the host, so a kubelet connects on its behalf: that of the node on
+which the API server runs or, if it has a separate machine, that of the target's node.  The built-in
+API server and the real one's egress proxy (agents/apiserver/upstream/egress.py) both decide here.
 """
 
 from __future__ import annotations
@@ -88,22 +89,30 @@ def is_on_loopback(address: str) -> bool:
 def entry_node(objects: CoreObjects, address: str) -> str | None:
     """Return the name of the node that connects to an address; None for an address of the host.
 
-    That is the node that has the address or runs its pod, and any ready node for a cluster IP.
-    Raises StatusError 503 if there is none.
+    Any ready node can connect to a cluster IP; raises StatusError 503 if there is none.
     """
     if is_on_loopback(address):
         return None
     if (node := node_with(objects, address)) is not None:
-        return str(node["metadata"]["name"])
+        return connecting_node(objects, node["metadata"]["name"])
     if (pod := _pod_with(objects, address)) is not None:
         if name := dig(pod, "spec", "nodeName"):
-            return str(name)
+            return connecting_node(objects, name)
     elif service_with(objects, address) is None:
         return None
     for node in objects.all("nodes"):
         if is_true(node, "Ready"):
-            return str(node["metadata"]["name"])
+            return connecting_node(objects, node["metadata"]["name"])
     raise unavailable(f"no node is ready to connect to {address}")
+
+
+def connecting_node(objects: CoreObjects, target_node: str) -> str:
+    """Return the node that connects to a target on ``target_node``: the API server's, if any."""
+    for subset in items(objects.peek("endpoints", "default", "kubernetes") or {}, "subsets"):
+        for address in items(subset, "addresses"):
+            if (node := node_with(objects, address.get("ip", ""))) is not None:
+                return str(node["metadata"]["name"])
+    return target_node
 
 
 def _pod_with(objects: CoreObjects, address: str) -> Object | None:
@@ -142,6 +151,6 @@ def service_endpoint(objects: CoreObjects, service: Object, port: str) -> Endpoi
         on_nodes = [each for each in items(subset, "addresses") if each.get("nodeName")]
         for each in items(subset, "ports"):
             if (each.get("name") or "") == wanted and on_nodes:
-                chosen = on_nodes[0]
-                return Endpoint(str(chosen["nodeName"]), str(chosen["ip"]), int(each["port"]))
+                node = connecting_node(objects, on_nodes[0]["nodeName"])
+                return Endpoint(node, str(on_nodes[0]["ip"]), int(each["port"]))
     raise unavailable(f'no endpoints available for service "{name}"')

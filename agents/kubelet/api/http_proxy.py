@@ -1,7 +1,7 @@
 """The kubelet's part of ``…/proxy/…``: forwards HTTP requests into the emulated network.
 
-The API server has no address there, so it sends the request to the kubelet of the pod's node, which
-fetches ``/proxy/http/10.2.3.4/80/path`` from the node's own network namespace.
+The API server is a process of the host, so it sends the request to a kubelet, which fetches
+``/proxy/http/10.2.3.4/80/path`` from the API server's emulated address.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector, StreamResponse
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.aio.stack import StackNetwork
+    from collections.abc import Callable
+
+    from podwire.emulator.net.aio.stack_connector import Dialer
 
 CONNECT_TIMEOUT_S: Final = 10.0
 # Between API server and kubelet: see agents/apiserver/proxy/httpproxy.py.
@@ -35,9 +37,9 @@ _RESPONSES: Final = Forwarding(drops=("content-encoding",))
 
 
 class HttpProxy:
-    """Forwards requests from one network namespace."""
+    """Forwards requests from the network that ``network`` returns when the first one comes."""
 
-    def __init__(self, network: StackNetwork) -> None:
+    def __init__(self, network: Callable[[], Dialer]) -> None:
         self._network = network
         self._session: aiohttp.ClientSession | None = None
 
@@ -50,7 +52,7 @@ class HttpProxy:
         """Forward a request and its response; 503 with the reason if there is none."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=StackConnector(self._network, limit=0, force_close=True),
+                connector=StackConnector(self._network(), limit=0, force_close=True),
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 skip_auto_headers=("Accept", "Content-Type", "User-Agent"),

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.peer_uid import GuardedSocket, PeerUidCheck
     from podwire.emulator.kube.streaming.port_forward import ForwardedConnection
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_connector import Dialer
     from podwire.emulator.userland.program_io import ByteSink
 
     Find = Callable[[str, str], PodWorker | None]
@@ -84,7 +85,7 @@ class KubeletServer:
         # The connections of the requests in progress.
         self._serving: list[asyncio.Transport] = []
         self._network = network
-        self._proxy = HttpProxy(network)
+        self._proxy = HttpProxy(lambda: self._api_server_network)
         self._runner: web.AppRunner | None = None
         self._socket: GuardedSocket | None = None
         self._tls: ssl.SSLContext | None = None
@@ -148,6 +149,11 @@ class KubeletServer:
         """Break streams such as ``kubectl logs -f`` and ``exec``, because the kubelet has ended."""
         for transport in [*self._serving]:
             transport.abort()
+
+    @functools.cached_property
+    def _api_server_network(self) -> Dialer:
+        create = self._config.api_server_network
+        return self._network if create is None else create()
 
     def _application(self) -> web.Application:
         app = web.Application(middlewares=[self._while_running, self._authenticate])
@@ -322,7 +328,7 @@ class KubeletServer:
         return await serve_spdy(request, forward)
 
     async def _tunnel(self, request: web.Request) -> web.StreamResponse:
-        return await serve_tunnel(request, self._network)
+        return await serve_tunnel(request, self._api_server_network)
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
         container, failure = self._container(request)

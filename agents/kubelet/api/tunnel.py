@@ -16,7 +16,7 @@ from podwire.emulator.net.aio.relay import join
 from podwire.emulator.net.aio.taken_over import taken_over
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_connector import Dialer
 
 # The only protocol other than WebSocket that aiohttp lets a connection change to.
 PROTOCOL: Final = "tcp"
@@ -25,19 +25,22 @@ _ACCEPTED: Final = (
 )
 
 
-async def serve_tunnel(request: web.Request, network: StackNetwork) -> web.StreamResponse:
+async def serve_tunnel(request: web.Request, network: Dialer) -> web.StreamResponse:
     """Connect, and relay bytes until one side closes; 503 with the reason if it fails."""
     if request.headers.get("Upgrade", "").lower() != PROTOCOL:
         raise web.HTTPBadRequest(text=f"a tunnel requires the header Upgrade: {PROTOCOL}")
     host, port = request.match_info["host"], int(request.match_info["port"])
+    reader = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(reader)
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            far = await network.open_connection(host, port)
+            transport, _ = await network.create_connection(lambda: protocol, host, port)
     except OSError as error:
         raise web.HTTPServiceUnavailable(text=cause_of(error, join_host_port(host, port))) from None
+    writer = asyncio.StreamWriter(transport, protocol, reader, network.loop)
     try:
         async with taken_over(request, _ACCEPTED) as near:
-            await join(near, far)
+            await join(near, (reader, writer))
     finally:
-        far[1].close()
+        writer.close()
     raise AssertionError("the connection is no longer HTTP")

@@ -62,7 +62,7 @@ class BoundaryStack:
         self._kernel = Kernel(
             "gateway", clock=env.clock.monotonic, rng=env.rng, ipv6=bool(config.ip6)
         )
-        root = self._kernel.root
+        root = self.root = self._kernel.root
         root.sysctl["net.ipv4.ip_forward"] = 1
         # ARP requests must not associate the address of another machine with this NIC.
         root.sysctl["net.ipv4.conf.all.arp_announce"] = 2
