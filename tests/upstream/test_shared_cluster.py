@@ -16,10 +16,12 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
 from tests.support.upstream import server_directory
+from tests.upstream import extending, pod_access
 from tests.upstream.scene import new_namespace, open_shop, until_delivered
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
@@ -40,6 +42,23 @@ async def test_an_application_is_served_through_each_add_on(shared: Cluster) -> 
     assert (await shared.get("pvc/data-web-0", namespace=namespace))["status"]["phase"] == "Bound"
     # Only upstream's controllers write with service accounts, which the built-in ones do not have.
     await shared.get("serviceaccount/statefulset-controller", namespace="kube-system")
+
+
+async def test_logs_exec_port_forward_and_proxies_reach_a_pod(shared: Cluster) -> None:
+    namespace = await new_namespace(shared, "access")
+    await pod_access.start_pod(shared, namespace)
+    await pod_access.check_python_api(shared, namespace)
+    # The API server translates this kubectl's WebSockets to SPDY.
+    kubectl = pod_access.Kubectl(shared, namespace, "websocket")
+    await pod_access.check_exec(kubectl)
+    await pod_access.check_port_forward(kubectl)
+    await pod_access.check_proxies(kubectl, namespace)
+
+
+async def test_faults_and_policies_block_an_operators_webhooks(
+    shared: Cluster, tmp_path: Path
+) -> None:
+    await extending.check_operator(shared, await new_namespace(shared, "operator"), tmp_path)
 
 
 async def test_a_hang_stops_the_api_server_but_not_the_packets(shared: Cluster) -> None:
