@@ -101,6 +101,9 @@ class StandIns:
             elsewhere = node_name_term("NotIn", self.added_node)
             for term in required.setdefault("nodeSelectorTerms", [{}]):
                 term["matchFields"] = [*items(term, "matchFields"), elsewhere]
+            for constraint in items(spec, "topologySpreadConstraints"):
+                # With the policy Ignore, the added node would count as an empty domain.
+                constraint.pop("nodeAffinityPolicy", None)
         if preferred_nodes:
             terms = []
             for node in preferred_nodes:

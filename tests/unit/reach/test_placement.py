@@ -59,3 +59,12 @@ def test_the_scheduler_does_not_count_the_added_node() -> None:
     text = f"It waits: 0/3 nodes are available: {added}, {own}. Next."
     assert without_added_node(text) == expected
     assert without_added_node(expected) == expected
+
+
+def test_the_added_node_is_no_domain_of_a_spread_constraint() -> None:
+    constraint = {"topologyKey": "kubernetes.io/hostname", "nodeAffinityPolicy": "Ignore"}
+    constraint |= {"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+    web = deployment("web", 80, topologySpreadConstraints=[constraint])
+    objects = str(plan(read([web])).objects)
+    assert "'NotIn', 'values': ['podwire-control-plane']" in objects
+    assert "nodeAffinityPolicy" not in objects
