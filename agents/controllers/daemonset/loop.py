@@ -16,12 +16,12 @@ from podwire.agents.controllers.shared.core.actions import Emit, Patch, replacin
 from podwire.agents.controllers.shared.core.claims import (
     OWNER_INDEX,
     by_controller,
-    owned_by,
     owner_key,
     selector_of,
 )
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
+from podwire.agents.controllers.shared.owned_revisions import claim_revisions
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.client.meta import (
     is_deleting,
@@ -78,7 +78,7 @@ class DaemonSetLoop:
         nodes = self._nodes.lister.list()
         retry_s = None
         if settled and not is_deleting(ds):
-            revisions = owned_by(ds, self._revisions.lister)
+            revisions = await claim_revisions(context, ds, DAEMONSETS, selector)
             used = [labels_of(pod).get(REVISION_HASH, "") for pod in mine]
             for action in revision_actions(ds, DAEMONSETS, revisions, used, hash_):
                 await context.do(action)

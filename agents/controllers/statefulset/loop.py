@@ -9,12 +9,12 @@ from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit,
 from podwire.agents.controllers.shared.core.claims import (
     OWNER_INDEX,
     by_controller,
-    owned_by,
     selector_of,
 )
 from podwire.agents.controllers.shared.core.pods import phase_of
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import OwnedPods
+from podwire.agents.controllers.shared.owned_revisions import claim_revisions
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.statefulset.core import (
     claim_owners,
@@ -76,7 +76,7 @@ class StatefulSetLoop:
         revision = revision_name(owner, hash_)
         again_s = None
         if not is_deleting(owner):
-            revisions = owned_by(owner, self._revisions.lister)
+            revisions = await claim_revisions(context, owner, STATEFULSETS, selector)
             prefix = f"{name_of(owner)}-"
             known = (owner.get("status") or {}).get("currentRevision") or ""
             used = [labels_of(pod).get(REVISION_HASH, "") for pod in pods]

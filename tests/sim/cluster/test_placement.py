@@ -127,6 +127,19 @@ async def check_claims_of_a_stateful_set(api: RestClient) -> None:
     assert uid_of(await claim_later()) != uid_of(first)
 
 
+async def check_recreated_workloads_adopt_their_pods_and_history(api: RestClient) -> None:
+    for resource, name in ((DAEMONSETS, "edge"), (STATEFULSETS, "store")):
+        spec = (await api.get(resource, "default", name))["spec"]
+        pods = await api.list(PODS, label_selector=f"app={name}")
+        await api.delete(resource, "default", name, propagation_policy="Orphan")
+        await asyncio.sleep(1)
+        await api.create(resource, workload(resource.kind, name, **spec))
+        await asyncio.sleep(1)
+        assert (await api.get(resource, "default", name))["status"]["observedGeneration"] == 1
+        adopted = await api.list(PODS, label_selector=f"app={name}")
+        assert [*map(uid_of, adopted.items)] == [*map(uid_of, pods.items)]
+
+
 def test_pods_are_placed_and_replaced_as_other_objects_change(tmp_path: Path) -> None:
     async def scenario(world: World) -> None:
         cluster = await VirtualCluster.start(world, load_spec(None, nodes=2, dns=False), tmp_path)
@@ -135,5 +148,6 @@ def test_pods_are_placed_and_replaced_as_other_objects_change(tmp_path: Path) ->
             await check_terminating_pods_are_not_spread(api)
             await check_surge(api)
             await check_claims_of_a_stateful_set(api)
+            await check_recreated_workloads_adopt_their_pods_and_history(api)
 
     simulate(scenario)

@@ -45,7 +45,9 @@ def revision_actions(
     keep = 10 if limit is None else int(limit)
     live = {*used, hash_}
     idle = [r for r in ordered if _hash_of(r) not in live]
-    for revision in idle[: max(0, len(idle) - keep)]:
+    # Old revisions that pods still use count against a DaemonSet's limit, but not a StatefulSet's.
+    counted = idle if resource == STATEFULSETS else [r for r in ordered if r is not current]
+    for revision in idle[: max(0, len(counted) - keep)]:
         name = name_of(revision)
         actions.append(Delete(CONTROLLERREVISIONS, namespace_of(owner), name, uid_of(revision)))
     return actions

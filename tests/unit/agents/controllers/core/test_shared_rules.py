@@ -33,6 +33,7 @@ from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
     PODS,
     REPLICASETS,
+    STATEFULSETS,
 )
 from podwire.emulator.kube.client.store import Store
 from tests.support.cluster.controller_values import (
@@ -251,7 +252,7 @@ def test_ten_unused_revisions_are_kept_by_default() -> None:
     revisions = [revision(number) for number in range(13, 0, -1)]
     owner = obj(spec={"template": TEMPLATE})
     deletion = Delete(CONTROLLERREVISIONS, "shop", "r2", "uid-r2")
-    assert revision_actions(owner, DAEMONSETS, revisions, ["h1"], "h13") == [deletion]
+    assert revision_actions(owner, STATEFULSETS, revisions, ["h1"], "h13") == [deletion]
     assert revision_actions(owner, DAEMONSETS, revisions, ["h1", "h2", "h3"], "h13") == []
 
 

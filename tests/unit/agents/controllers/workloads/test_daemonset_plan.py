@@ -213,8 +213,12 @@ def test_only_revisions_that_no_pod_has_are_forgotten() -> None:
     old = [revision(number, f"r{number}") for number in range(1, 5)]
     ds = daemon_set(revisionHistoryLimit=1)
     actions = revision_actions(ds, DAEMONSETS, [*old, revision(5, "now")], ["r1"], "now")
-    assert [each.name for each in actions if isinstance(each, Delete)] == ["agent-r2", "agent-r3"]
-    assert len(actions) == 2
+    deleted = [each.name for each in actions if isinstance(each, Delete)]
+    assert (deleted, len(actions)) == (["agent-r2", "agent-r3", "agent-r4"], 3)
+    # The revision in use does not count against a StatefulSet's limit.
+    assert (
+        revision_actions(ds, STATEFULSETS, [*old, revision(5, "now")], ["r1"], "now") == actions[:2]
+    )
 
 
 def test_a_stateful_sets_revision_has_its_own_label_and_is_found_by_either() -> None:
