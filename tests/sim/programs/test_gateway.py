@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import copy
 import ssl
 import time
 from typing import TYPE_CHECKING, Any
@@ -228,3 +229,19 @@ async def test_other_controllers_and_definitions_are_left_alone(podwire_cluster:
     assert await fetch(cluster, url) == (404, None)
     with pytest.raises(ApiError, match="must not be used together with backendRefs"):
         await client.create(ROUTES, route("bad", rule("a", filters=[filter_of("RequestRedirect")])))
+
+
+@pytest.mark.thorough
+async def test_a_definition_that_rejects_the_features_stops_no_gateway(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster, older = podwire_cluster, copy.deepcopy(DEFINITIONS[0])
+    names = {"type": "array", "items": {"type": "string"}}
+    for version in older["spec"]["versions"]:
+        schema = version["schema"]["openAPIV3Schema"]
+        schema["properties"]["status"]["properties"] = {"supportedFeatures": names}
+    own = resource("GatewayClass", "own", controllerName="podwire.dev/gateway-controller")
+    await settle(cluster, older)
+    await settle(cluster, own, gateway("edge", listener("http"), of_class="own"))
+    assert [*await status(cluster, CLASSES, "own")] == ["conditions"]
+    assert reasons(await status(cluster, GATEWAYS, "edge"))["Programmed"] == "True Programmed"

@@ -14,16 +14,33 @@ from podwire.emulator.kube.gateway.reasons import (
     why_no_parent,
 )
 from podwire.emulator.kube.gateway.reports import reported
-from podwire.emulator.kube.gateway.tables import backends_of, table_of, tables_of
+from podwire.emulator.kube.gateway.tables import (
+    backends_of,
+    mirror_backends_of,
+    table_of,
+    tables_of,
+)
 from tests.support.gateway_snapshots import (
     OTHER,
+    attached,
     false_condition,
     https,
     service,
     snapshot_of,
     with_status,
 )
-from tests.support.gateways import GROUP, Object, backend, gateway, listener, resource, route, rule
+from tests.support.gateways import (
+    GROUP,
+    Object,
+    backend,
+    filter_of,
+    gateway,
+    listener,
+    mirror,
+    resource,
+    route,
+    rule,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
@@ -496,3 +513,27 @@ def test_the_built_in_gateway_serves_no_other_kind_of_route() -> None:
     ]
     mesh = resource("GRPCRoute", "r", parentRefs=[{"name": "edge", "kind": "Service"}])
     assert reports(mesh, EDGE) == [unclaimed(f"{cause} Service default/edge")]
+
+
+def test_a_gateway_needs_the_mirrors_that_get_copies_but_no_redirected_backend() -> None:
+    too_many = mirror("all", fraction={"numerator": 3, "denominator": 2})
+    references = [
+        backend("moved", filters=[mirror("own"), filter_of("RequestRedirect")]),
+        backend("idle", weight=0, filters=[mirror("unused")]),
+        backend("web"),
+    ]
+    tested = {"filters": [too_many, mirror("never", percent=0)], "backendRefs": references}
+    rejected = route("bad", tested | {"retry": {"attempts": 1}})
+    table = attached(gateway("edge", listener("http")), route("r", tested), rejected)
+    assert [each.name for _, each in backends_of(table)] == ["web"]
+    assert [each.name for _, each in mirror_backends_of(table)] == ["all", "own"]
+    assert [each.share for each in table.parents[1].mirrors[0][:2]] == [1, 0]
+
+
+def test_the_remedy_for_a_misspelled_mirror_corrects_that_reference() -> None:
+    own = backend("copy", filters=[mirror("copy"), mirror("cpy")])
+    tested = route("r", {"filters": [mirror("cpy")], "backendRefs": [own]})
+    snapshot = snapshot_of(gateway("edge", listener("http")), tested, service("copy"))
+    of_rule, of_backend = (each.commands[0][-1] for each in route_faults(snapshot, tested))
+    assert '"/spec/rules/0/filters/0/requestMirror/backendRef/name"' in of_rule
+    assert '"/spec/rules/0/backendRefs/0/filters/1/requestMirror/backendRef/name"' in of_backend
