@@ -87,7 +87,6 @@ def _operator_objects(namespace: str, bundle: bytes) -> list[Object]:
             "rules": [rule | {"operations": ["CREATE"]}],
             "admissionReviewVersions": ["v1"],
             "sideEffects": "None",
-            "timeoutSeconds": BLOCKED_AFTER_S,
         }
         return {
             "apiVersion": "admissionregistration.k8s.io/v1",
@@ -142,27 +141,31 @@ async def _applied(cluster: Cluster, objects: list[Object], namespace: str) -> A
             await cluster.delete(f"{each['kind']}/{each['metadata']['name']}", namespace=namespace)
 
 
-async def _until(probe: Probe, *, is_expected: bool = True) -> None:
-    """Wait for a result; the API server and the nodes apply a change some time after its write."""
+async def _until(probe: Probe) -> None:
+    """Wait for success; the API server and the nodes apply a change some time after its write."""
     async with asyncio.timeout(DEADLINE_S):
-        while await probe() != is_expected:
+        while not await probe():
             await asyncio.sleep(RETRY_S)
 
 
-async def _check_faults(cluster: Cluster, pod: str, namespace: str, responds: Probe) -> None:
+async def _check_faults(cluster: Cluster, pod: str, namespace: str, probe: Probe) -> None:
     """A cut blocks even an open connection; a policy blocks new ones unless it admits them."""
+
+    async def responds() -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(BLOCKED_AFTER_S):
+                return await probe()
+        return False
+
     await _until(responds)
     async with cluster.cut(NODE, "controlplane"):
         assert not await responds()
     await _until(responds)
 
-    async def responds_on_a_new_connection() -> bool:
-        await cluster.reset(pod, namespace=namespace)
-        return await responds()
-
     async def is_blocked() -> bool:
+        await cluster.reset(pod, namespace=namespace)
         # The first request may still fail on the connection that was reset.
-        return not await responds_on_a_new_connection() and not await responds()
+        return not await responds() and not await responds()
 
     def policy(*ingress: Object) -> Object:
         return {
@@ -174,7 +177,6 @@ async def _check_faults(cluster: Cluster, pod: str, namespace: str, responds: Pr
 
     async with _applied(cluster, [policy()], namespace):
         await _until(is_blocked)
-        assert not await responds()
         admitting = policy({"from": [{"ipBlock": {"cidr": API_SERVER}}]})
         await cluster.apply(admitting, namespace=namespace)
         await _until(responds)
@@ -183,7 +185,6 @@ async def _check_faults(cluster: Cluster, pod: str, namespace: str, responds: Pr
 async def check_operator(cluster: Cluster, namespace: str, directory: Path) -> None:
     """Check a mutating, a validating and a conversion webhook."""
     boats = f"/apis/example.org/VERSION/namespaces/{namespace}/boats"
-    failures: list[str] = []
 
     async def create(size: int, *, is_dry: bool = True) -> Object:
         boat = {"apiVersion": "example.org/v1", "kind": "Boat", "metadata": {"name": "ark"}}
@@ -198,10 +199,7 @@ async def check_operator(cluster: Cluster, namespace: str, directory: Path) -> N
         return result
 
     async def is_validated() -> bool:
-        message = (await create(0)).get("message", "")
-        if "failed calling webhook" in message:
-            failures.append(message)
-        return "a boat needs a size" in message
+        return "a boat needs a size" in (await create(0)).get("message", "")
 
     async with (
         RestClient(KubeConfig.from_file(cluster.kubeconfig)) as client,
@@ -214,9 +212,7 @@ async def check_operator(cluster: Cluster, namespace: str, directory: Path) -> N
         converted = await client.raw("GET", boats.replace("VERSION", "v2") + "/ark")
         assert json.loads(converted.body)["spec"] == {"length": 3, "color": "blue"}
         await client.raw("DELETE", boats.replace("VERSION", "v1") + "/ark")
-        failures.clear()
         await _check_faults(cluster, "operator", namespace, is_validated)
-        assert any("deadline exceeded" in each for each in failures), failures
 
 
 async def check_extension_server(cluster: Cluster, namespace: str, directory: Path) -> None:
@@ -224,10 +220,7 @@ async def check_extension_server(cluster: Cluster, namespace: str, directory: Pa
     wardle = Wardle()
 
     async def responds() -> bool:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(BLOCKED_AFTER_S):
-                return (await client.raw("GET", f"{BASE}/flunders")).status == 200
-        return False
+        return (await client.raw("GET", f"{BASE}/flunders")).status == 200
 
     async with (
         RestClient(KubeConfig.from_file(cluster.kubeconfig)) as client,

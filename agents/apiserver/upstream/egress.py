@@ -198,7 +198,7 @@ async def _reject_as_full(host: str, port: int) -> Route:
 def _describe(route: Route) -> str:
     if route.tunnel is None:
         return f"dial tcp {join_host_port(*route.socket)}"
-    return f"through node {route.tunnel.node}"
+    return f"through the kubelet of {route.tunnel.node}"
 
 
 def _cause(error: OSError | UnicodeError) -> str:

@@ -119,7 +119,7 @@ async def test_the_status_line_has_the_reason(
     reader, _ = await world.connect(world.sockets.cluster, "10.2.1.5:81")
     _, kubelet = await world.accepted.get()
     kubelet.write(b"HTTP/1.1 503 Unavailable\r\n\r\nit is\r\nclosed")
-    assert await failure(reader) == "503 through node node-1: it is  closed"
+    assert await failure(reader) == "503 through the kubelet of node-1: it is  closed"
 
     with socket.socket() as bound:  # and not listening
         bound.bind(("127.0.0.1", 0))
