@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire import Cluster
+from podwire import ApiError, Cluster
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.testing.shared_cleanup import Snapshot
 from tests.support.upstream import server_directory
 from tests.upstream import extending, pod_access
 from tests.upstream.scene import new_namespace, open_shop, until_delivered
@@ -31,6 +32,27 @@ def shared() -> Iterator[Cluster]:
     cluster = Cluster(nodes=2, network="calico", rbac=True, kubernetes=server_directory()).start()
     yield cluster
     cluster.stop()
+
+
+LEFTOVERS = """
+{apiVersion: v1, kind: Service, metadata: {name: left}, spec: {ports: [{port: 80}]}}
+---
+{apiVersion: projectcalico.org/v3, kind: NetworkPolicy, metadata: {name: left}, spec: {}}
+---
+{apiVersion: v1, kind: Node, metadata: {name: node-0, labels: {left: over}}}
+"""
+
+
+async def test_the_cleanup_of_a_shared_cluster_reads_the_real_storage(shared: Cluster) -> None:
+    snapshot = await Snapshot.take(shared)
+    await shared.apply(LEFTOVERS)
+    await shared.delete("clusterrolebinding/system:basic-user")
+    await snapshot.restore(shared.name)
+    for name in ("service/left", "networkpolicy.projectcalico.org/left"):
+        with pytest.raises(ApiError, match=r"not found|does not exist"):
+            await shared.get(name)
+    assert "left" not in (await shared.get("node/node-0"))["metadata"]["labels"]
+    await shared.get("clusterrolebinding/system:basic-user")
 
 
 async def test_an_application_is_served_through_each_add_on(shared: Cluster) -> None:

@@ -5,6 +5,7 @@ The tests share one cluster, and their order matters: later ones check the clean
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 
@@ -88,6 +89,19 @@ async def test_a_rolling_update_under_chaos(podwire_shared):
         assert "Welcome to nginx!" in await (await http.get("http://web/")).text()
 
 
+async def test_disruptions_replace_the_pods_of_a_workload(podwire_shared):
+    cluster = podwire_shared
+    await cluster.apply(web("nginx:1.27"))
+    await cluster.wait("deployment/web", timeout=TIMEOUT_S)
+    await cluster.rollout_restart("deployment/web")
+    await cluster.wait("deployment/web", timeout=TIMEOUT_S)
+    async with cluster.drain("node-1"):
+        assert (await cluster.get("node/node-1"))["spec"]["unschedulable"]
+        await cluster.delete_pod("deployment/web")
+        deployment = await cluster.wait("deployment/web", timeout=TIMEOUT_S)
+    assert deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "2"
+
+
 async def test_programs_and_commands_in_pods(podwire_shared):
     cluster = podwire_shared
     await cluster.apply(web("nginx:1.27"))
@@ -111,7 +125,8 @@ async def test_a_test_that_changes_much_and_leaves_a_fault(podwire_shared):
     await cluster.apply(web("nginx:1.27"), namespace="shop")
     await cluster.wait("deployment/web", namespace="shop", timeout=TIMEOUT_S)
     await cluster.delete("configmap/coredns", namespace="kube-system")
-    await cluster.crash("controlplane")
+    crash = (sys.executable, "-m", "podwire", "crash", "--name", cluster.name, "controlplane")
+    assert await (await asyncio.create_subprocess_exec(*crash)).wait() == 0
 
 
 async def test_the_next_test_finds_the_original_cluster(podwire_shared):
