@@ -92,8 +92,8 @@ def check_supported(version: str) -> None:
     """Raise UsageError for a version that cannot work."""
     if minor_of(version) < OLDEST_MINOR:
         raise UsageError(
-            f"Kubernetes {version} is too old: it lacks APIs and flags that Podwire needs; use "
-            f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
+            f"Kubernetes {version} is too old: it lacks the discovery API that Podwire's clients "
+            f"need; use 1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
         )
 
 

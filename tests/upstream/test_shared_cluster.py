@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire import ApiError, Cluster
+from podwire import Cluster
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
@@ -37,7 +37,7 @@ def shared() -> Iterator[Cluster]:
 LEFTOVERS = """
 {apiVersion: v1, kind: Service, metadata: {name: left}, spec: {ports: [{port: 80}]}}
 ---
-{apiVersion: projectcalico.org/v3, kind: NetworkPolicy, metadata: {name: left}, spec: {}}
+{apiVersion: crd.projectcalico.org/v1, kind: NetworkSet, metadata: {name: left}, spec: {}}
 ---
 {apiVersion: v1, kind: Node, metadata: {name: node-0, labels: {left: over}}}
 """
@@ -48,7 +48,7 @@ async def test_the_cleanup_of_a_shared_cluster_reads_the_real_storage(shared: Cl
     await shared.apply(LEFTOVERS)
     await shared.delete("clusterrolebinding/system:basic-user")
     await snapshot.restore(shared.name)
-    for name in ("service/left", "networkpolicy.projectcalico.org/left"):
+    for name in ("service/left", "networkset/left"):
         with pytest.raises(ApiError, match=r"not found|does not exist"):
             await shared.get(name)
     assert "left" not in (await shared.get("node/node-0"))["metadata"]["labels"]

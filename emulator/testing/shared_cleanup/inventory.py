@@ -55,7 +55,7 @@ class Inventory(NamedTuple):
         """Return the current inventory of a cluster with the built-in control plane."""
         revision, objects, values = await self.read_changes(etcd)
         objects |= _read(values, _built_in())
-        objects |= _read(values, _custom(objects.values()), is_custom=True)
+        objects |= read_custom(values, objects.values())
         return Inventory(revision, objects)
 
     async def read_changes(
@@ -80,6 +80,11 @@ class Inventory(NamedTuple):
 
 
 EMPTY: Final = Inventory(0, {})
+
+
+def read_custom(values: Mapping[str, bytes], objects: Iterable[Stored]) -> dict[str, Stored]:
+    """Parse the values that belong to the definitions among ``objects``."""
+    return _read(values, _custom(objects), is_custom=True)
 
 
 def _built_in() -> dict[str, Resource]:

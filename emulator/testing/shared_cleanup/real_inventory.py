@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of, parse_json
 from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.testing.shared_cleanup.inventory import Inventory, Stored
+from podwire.emulator.testing.shared_cleanup.inventory import PREFIX, Inventory, Stored, read_custom
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -91,7 +91,9 @@ class RealReader:
         types = {
             key: found
             for key, value in values.items()
-            if not key.startswith(_INTERNAL) and (found := type_of(value))
+            if key.startswith(PREFIX)
+            and not key.startswith(_INTERNAL)
+            and (found := type_of(value))
         }
         keys_by_type: dict[tuple[str, str], list[str]] = {}
         for key, stored_type in types.items():
@@ -100,7 +102,9 @@ class RealReader:
         reads = (self._read(*stored_type, keys) for stored_type, keys in keys_by_type.items())
         for found_objects in await asyncio.gather(*reads):
             objects |= found_objects
-        return Inventory(revision, objects)
+        # With either control plane, a pod network stores JSON under its own prefix.
+        others = {key: value for key, value in values.items() if not key.startswith(PREFIX)}
+        return Inventory(revision, objects | read_custom(others, objects.values()))
 
     async def _discover(self, types: Iterable[tuple[str, str]]) -> None:
         """Ask for the served resources, unless those of all these types are known."""
