@@ -127,6 +127,17 @@ def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire
     run_web(podwire, "restricted")
 
 
+def test_a_cluster_resumes_although_a_webhook_for_all_roles_is_down(podwire: Podwire) -> None:
+    start(podwire, "--nodes", "1")
+    podwire.kubectl("apply", "-f", "-", stdin=_ABSENT_WEBHOOK)
+    creating = ("create", "clusterrole", "x", "--verb=get", "--resource=pods", "--dry-run=server")
+    wait_for("the webhook is called", lambda: podwire.kubectl(*creating, check=False).code)
+    podwire.podwire("stop")
+    podwire.podwire("start")
+    run_web(podwire, "web")
+    assert "cannot create" not in podwire.podwire("logs", "controlplane").out
+
+
 def test_faults_reach_all_programs_and_none_outlives_the_supervisor(podwire: Podwire) -> None:
     start(podwire, "--nodes", "1")
     for fault in ("hang", "poweroff", "crash"):
@@ -199,6 +210,21 @@ async def test_a_released_host_path_volume_leaves_the_hosts_directory_alone() ->
         assert await asyncio.to_thread(os.path.isdir, directory)
 
 
+_ABSENT_WEBHOOK = """\
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: absent}
+webhooks:
+- name: absent.example.com
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {service: {namespace: default, name: absent}}
+  rules:
+  - apiGroups: [rbac.authorization.k8s.io, apiextensions.k8s.io, apiregistration.k8s.io]
+    apiVersions: ["*"]
+    operations: ["*"]
+    resources: ["*"]
+"""
 _STATIC_VOLUME = """\
 apiVersion: v1
 kind: PersistentVolume

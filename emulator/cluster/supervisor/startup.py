@@ -41,6 +41,8 @@ NOTIFY_CONCURRENCY: Final = 64
 NOTIFY_CONCURRENCY_PER_CPU: Final = 4
 # A machine holds its barrier for other starting machines as long as its own nodes took, up to this.
 MAX_WAIT_FOR_MACHINES_S: Final = 60.0
+# Then nodes start anyway: in a resumed cluster, the control plane may need a webhook in a pod.
+MAX_WAIT_FOR_REAL_SERVERS_S: Final = 40.0
 
 
 class Step(NamedTuple):
@@ -125,8 +127,7 @@ class Start:
         begun = [self._planned[name] for name in self._plan.roles if name != "etcd"]
         for state in begun:
             self._spawn(state)
-        # The real control plane takes seconds, in which nodes would only lengthen their backoff.
-        if self._plan.spec.kubernetes and not await self._until_ready(begun):
+        if self._plan.spec.kubernetes and not await self._until_servers_are_ready(begun):
             return
         if machines is not None and not await self._until_joined(machines):
             return
@@ -155,6 +156,13 @@ class Start:
 
             self._is_converging = True
             await self._until_done(until_converged(self._plan.topology, self._control))
+
+    async def _until_servers_are_ready(self, servers: Sequence[ComponentState]) -> bool:
+        """Wait for the real control plane; meanwhile, nodes would only lengthen their backoff."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(MAX_WAIT_FOR_REAL_SERVERS_S):
+                return await self._until_ready(servers)
+        return True
 
     async def _until_joined(self, machines: OtherMachines) -> bool:
         """Wait until nodes can reach the servers and the other machines."""

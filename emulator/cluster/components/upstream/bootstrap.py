@@ -13,6 +13,7 @@ from podwire.agents.apiserver.rbac.core.defaults import (
 from podwire.agents.apiserver.registry.bootstrap import PERIOD_S, api_endpoints
 from podwire.agents.apiserver.upstream.extensions.core.definitions import storable
 from podwire.agents.apiserver.upstream.extensions.registration import release_fields
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.apimachinery.objects import is_true, items, name_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -67,12 +68,17 @@ async def until_pods_are_accepted(client: RestClient) -> None:
 
 
 async def until_done(step: Callable[[], Awaitable[None]], what: str, log: logging.Logger) -> None:
-    """Repeat a step until the API server has accepted all of it."""
+    """Repeat a step until the API server has accepted all of it.
+
+    Raises UsageError if the server finds an object invalid, as an untested version may.
+    """
     logged = ""
     while True:
         try:
             await step()
         except (ApiError, ApiUnreachableError) as error:
+            if isinstance(error, ApiError) and _violates_schema(error):
+                raise UsageError(f"kube-apiserver rejects {what}: {error}") from None
             if str(error) != logged:
                 log.log(level_of(error), "cannot create %s yet: %s", what, error)
             logged = str(error)
@@ -81,10 +87,15 @@ async def until_done(step: Callable[[], Awaitable[None]], what: str, log: loggin
             return
 
 
+def _violates_schema(error: ApiError) -> bool:
+    """Whether a write is invalid in itself; a user's admission policy has the same status code."""
+    return error.reason == "Invalid" and " is invalid: " in error.message
+
+
 async def write_permissions(client: RestClient, config: ApiServerConfig) -> None:
     """Give the nodes' programs their roles, and everyone all permissions unless RBAC is on."""
     if not config.rbac:
-        await _create(client, CLUSTERROLEBINDINGS, _allow_all())
+        await _ensure(client, CLUSTERROLEBINDINGS, _allow_all(), ())
         return
     try:
         await client.delete(CLUSTERROLEBINDINGS, "", ALLOW_ALL)
@@ -97,7 +108,7 @@ async def write_permissions(client: RestClient, config: ApiServerConfig) -> None
             await _ensure(client, CLUSTERROLES, role, ("rules",))
     for binding in cluster_role_bindings(config.accounts):
         if name_of(binding) in config.accounts:
-            await _create(client, CLUSTERROLEBINDINGS, binding)
+            await _ensure(client, CLUSTERROLEBINDINGS, binding, ())
 
 
 def _allow_all() -> Object:
@@ -167,7 +178,11 @@ async def _create(client: RestClient, resource: Resource, obj: Object) -> None:
 async def _ensure(
     client: RestClient, resource: Resource, obj: Object, own: tuple[str, ...]
 ) -> None:
-    """Create an object, or restore its fields ``own``."""
+    """Create an object, or restore its fields ``own``.
+
+    It reads first: even a redundant write would wait for the user's webhooks, whose pods do not
+    run yet when a cluster resumes.
+    """
     namespace, name = obj["metadata"].get("namespace", ""), name_of(obj)
     try:
         found = await client.get(resource, namespace, name)
