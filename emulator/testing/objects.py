@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import warnings
 from collections.abc import Iterable, Mapping
@@ -10,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_bytes
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import is_true, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import DEFINITIONS
 from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.kube.manifests.collector import Collector, objects_of
 from podwire.emulator.kube.manifests.decoding import SUFFIXES
@@ -33,6 +35,9 @@ DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDisco
 _UNNAMED: Final = "the manifest"
 # As the owner of the fields that ``apply`` sets.
 FIELD_MANAGER: Final = "podwire"
+# A real API server needs a moment to serve a new definition, and never does if its names are taken.
+SERVED_TIMEOUT_S: Final = 10.0
+POLL_S: Final = 0.05
 
 
 def read_manifest(manifest: Manifest) -> list[Object]:
@@ -106,7 +111,22 @@ class Objects:
             except ApiError as error:
                 error.add_note(f"(in {obj.get('kind')}/{name_of(obj)})")
                 raise
+            if obj["apiVersion"] == DEFINITIONS.api_version and not is_true(
+                stored[-1], "Established"
+            ):
+                await self._until_served(stored[-1])
         return stored
+
+    async def _until_served(self, definition: Object) -> None:
+        """Wait until discovery has a new definition's resource, so that its objects can follow."""
+        if not any(version["served"] for version in definition["spec"]["versions"]):
+            return
+        now = asyncio.get_running_loop().time
+        deadline = now() + SERVED_TIMEOUT_S
+        while now() < deadline:
+            if name_of(definition) in (kind.resource.qualified for kind in await self._discover()):
+                return
+            await asyncio.sleep(POLL_S)
 
     async def _apply_one(self, obj: Object, namespace: str) -> Object:
         kind = await self.kind_of(obj)

@@ -78,6 +78,6 @@ def test_an_unchanged_suite_with_a_rolling_update_under_chaos(
     done = run_pytest(Podwire(home, "unused"), Path(file), version)
     not_passed = re.findall(r"^(?:FAILED|ERROR) \S*::(\w+)", done.out, re.MULTILINE)
     assert not_passed == ["test_a_failure_has_a_report"], done.out
-    assert "1 failed, 7 passed" in done.out
+    assert "1 failed, 9 passed" in done.out
     _, _, report = done.out.partition("- podwire: ")
     assert re.search("ErrImagePull|ImagePullBackOff", report), done.out

@@ -40,6 +40,17 @@ LEFTOVERS = """
 {apiVersion: crd.projectcalico.org/v1, kind: NetworkSet, metadata: {name: left}, spec: {}}
 ---
 {apiVersion: v1, kind: Node, metadata: {name: node-0, labels: {left: over}}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: crumbs.left.test}
+spec:
+  group: left.test
+  scope: Cluster
+  names: {plural: crumbs, kind: Crumb}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: left.test/v1, kind: Crumb, metadata: {name: left, finalizers: [left.test/keep]}}
 """
 
 
@@ -48,7 +59,7 @@ async def test_the_cleanup_of_a_shared_cluster_reads_the_real_storage(shared: Cl
     await shared.apply(LEFTOVERS)
     await shared.delete("clusterrolebinding/system:basic-user")
     await snapshot.restore(shared.name)
-    for name in ("service/left", "networkset/left"):
+    for name in ("service/left", "networkset/left", "crd/crumbs.left.test"):
         with pytest.raises(ApiError, match=r"not found|does not exist"):
             await shared.get(name)
     assert "left" not in (await shared.get("node/node-0"))["metadata"]["labels"]

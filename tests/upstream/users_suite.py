@@ -1,6 +1,6 @@
 """A user's test suite that knows nothing of real control planes; ``test_examples.py`` runs it.
 
-The tests share one cluster, and their order matters: later ones check the cleanup of earlier ones.
+Most tests share one cluster, and their order matters: later ones check the cleanup of earlier ones.
 """
 
 from __future__ import annotations
@@ -65,6 +65,14 @@ async def test_the_control_plane_is_the_selected_one(podwire_shared):
     assert control_plane["version"].startswith(f"{os.environ['EXPECTED_VERSION']}.")
 
 
+@pytest.mark.podwire(nodes=1)
+@pytest.mark.parametrize("turn", [1, 2])
+async def test_the_pool_s_clusters_have_it_too(podwire_cluster, turn):
+    """The second one starts in the background, from the warm process."""
+    assert (await fetch_status(podwire_cluster.name))["controlplane"]["kind"] == "real"
+    assert await podwire_cluster.wait("node/node-0")
+
+
 @pytest.mark.podwire(time="virtual", nodes=1)
 async def test_virtual_time_keeps_the_built_in_control_plane(podwire_cluster):
     assert await podwire_cluster.wait("node/node-0")
@@ -120,7 +128,6 @@ async def test_programs_and_commands_in_pods(podwire_shared):
 async def test_a_test_that_changes_much_and_leaves_a_fault(podwire_shared):
     cluster = podwire_shared
     await cluster.apply(CHANGES)
-    await cluster.wait("crd/widgets.shop.test", "condition=Established")
     await cluster.apply(WIDGET, namespace="shop")
     await cluster.apply(web("nginx:1.27"), namespace="shop")
     await cluster.wait("deployment/web", namespace="shop", timeout=TIMEOUT_S)
