@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
-  conformance upstream clients \
+  differential conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
@@ -241,6 +241,11 @@ judge: setup
 routing-judge: SEEDS ?= 0:1000
 routing-judge: setup
 	$(BIN)/python -m tests.routing_judge --seeds $(SEEDS) --jobs $(CPUS)
+
+# The built-in control plane compared with the real one: all scenarios, or SCENARIOS, and SEEDS.
+differential: SEEDS ?= 0:40
+differential: setup
+	$(BIN)/python -m tests.differential --seeds $(SEEDS) $(if $(SCENARIOS),--scenarios $(SCENARIOS))
 
 # Kubernetes' own tests, built from Debian's source package: half an hour, the first time more.
 # SUITES="network apps" runs some of them.
