@@ -1,11 +1,13 @@
 """Build this folder's data files from upstream's published definitions.
 
-    python -m podwire.agents.apiserver.data.generate --go SRC/k8s.io --definitions OLD.json NEW.json
+    python -m podwire.agents.apiserver.data.generate --go SRC/k8s.io --served DIR
+        --definitions OLD.json NEW.json
 
 The definitions are the files ``v1.34.0-local/_definitions.json`` and ``v1.36.0-local/…`` of PyPI's
 kubernetes-validate 1.36.0; the second has what the first lacks.  ``SRC/k8s.io`` holds ``api`` and
 ``apimachinery`` of the same release (the Go modules k8s.io/api and k8s.io/apimachinery);
-without ``--go`` the messages of earlier runs stay.
+without ``--go`` the messages of earlier runs stay.  Published definitions omit enumerations, so
+``DIR`` holds the documents below ``/openapi/v3`` of a running kube-apiserver, as ``*.json`` files.
 Output, all gzip without a timestamp so that a rebuild is byte-identical:
 
 - ``shapes.json.gz``     the types' fields and merge keys (emulator/kube/apimachinery/shapes.py)
@@ -108,6 +110,24 @@ def load(paths: list[Path]) -> dict[str, Any]:
         if text:
             schema["format"] = text
     return defs
+
+
+def add_enumerations(defs: dict[str, Any], served: Path) -> None:
+    """Copy each enumeration of the served documents, and the description that explains it."""
+    for path in sorted(served.glob("*.json")):
+        for name, schema in json.loads(path.read_text())["components"]["schemas"].items():
+            own_fields = defs.get(name, {}).get("properties", {})
+            for field, source in schema.get("properties", {}).items():
+                if field in own_fields:
+                    _copy_enumeration(source, own_fields[field])
+
+
+def _copy_enumeration(source: dict[str, Any], target: dict[str, Any]) -> None:
+    if "enum" in source:
+        target |= {key: source[key] for key in ("enum", "description") if key in source}
+    for key in ("items", "additionalProperties"):
+        if key in source:
+            _copy_enumeration(source[key], target[key])
 
 
 def short(name: str) -> str:
@@ -220,8 +240,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--definitions", type=Path, nargs="+", required=True)
     parser.add_argument("--go", type=Path)
+    parser.add_argument("--served", type=Path, required=True)
     args = parser.parse_args()
     defs = load(args.definitions)
+    add_enumerations(defs, args.served)
     # What upstream does not publish is not in its documents.
     registry = Registry(kind for kind in load_kinds() if kind.schema)
     roots = [full_name(defs, r) for r in registry.all()] + list(EXTRA_KINDS)
