@@ -15,7 +15,7 @@ from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
 from podwire.agents.apiserver.handlers.metrics import Metrics
 from podwire.agents.apiserver.handlers.request_counts import Labels, RequestCounts, labels_of
 from podwire.agents.apiserver.protocol.call import Call
-from podwire.agents.apiserver.protocol.negotiate import accepted, indent, respond
+from podwire.agents.apiserver.protocol.negotiate import accepted, add_warning, indent, respond
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
@@ -38,7 +38,7 @@ from podwire.emulator.kube.client.heartbeats import PROTOCOL as HEARTBEATS
 if TYPE_CHECKING:
     import logging
     import random
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from aiohttp import web
 
@@ -310,7 +310,22 @@ class ApiServer:
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, namespace, name, subresource)
-        return await self._counts.measure(labels_of(call), self._call(call, rest[3:]))
+        serving = self._counts.measure(labels_of(call), self._call(call, rest[3:]))
+        if resource.deprecation and request.wants_warnings:
+            return await self._with_warning(serving, resource.deprecation)
+        return await serving
+
+    async def _with_warning(
+        self, serving: Awaitable[web.StreamResponse], text: str
+    ) -> web.StreamResponse:
+        """Add a warning to a response or an error; a watch has already sent its headers."""
+        try:
+            response = await serving
+        except StatusError as error:
+            response = self.failure(error)
+        if not response.prepared:
+            add_warning(response, text)
+        return response
 
     async def _call(self, call: Call, proxied_path: list[str]) -> web.StreamResponse:
         request, resource = call.request, call.resource

@@ -355,7 +355,10 @@ class Rest:
         obj, removed = await self.objects.delete(
             call.resource, call.namespace, call.name, options, request_info
         )
-        if removed and not call.resource.strategy.return_deleted_object:
+        strategy = call.resource.strategy
+        if strategy.orphan_warning and not options.policy:
+            request_info.warnings.append(strategy.orphan_warning)
+        if removed and not strategy.return_deleted_object:
             return respond(self._deleted_status(call.resource, obj), warnings=request_info.warnings)
         return respond(
             form.one(await seen(call.resource, obj)),

@@ -6,12 +6,13 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.tokens import DEFAULT_SECONDS, ISSUER
 from podwire.agents.apiserver.protocol import body as bodies
-from podwire.agents.apiserver.protocol.negotiate import accepted, respond
+from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.protocol.patching import PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.registry.conversion import seen
 from podwire.agents.apiserver.registry.evictions import evict
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, integer_at, number, printer_of
 from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
@@ -28,7 +29,19 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
 
-SCALE = ResourceType("autoscaling", "v1", "Scale", "scale", schema="autoscaling.v1.Scale")
+SCALE = ResourceType(
+    "autoscaling",
+    "v1",
+    "Scale",
+    "scale",
+    schema="autoscaling.v1.Scale",
+    printer=printer_of(
+        NAME,
+        number("Desired", "The desired number of instances.", integer_at("spec", "replicas")),
+        number("Available", "The observed number of instances.", integer_at("status", "replicas")),
+        AGE,
+    ),
+)
 TOKEN_REQUEST = ResourceType(
     "authentication.k8s.io", "v1", "TokenRequest", "tokenrequests",
     schema="authentication.v1.TokenRequest",
@@ -77,11 +90,11 @@ def scale_of(obj: Object) -> Object:
 
 async def scale(rest: Rest, call: Call) -> web.StreamResponse:
     """GET, PUT and PATCH of ``…/scale``."""
-    accepted(call.accept)
+    form = rest.form(call._replace(resource=SCALE))
     request = call.request
     if request.method == "GET":
         obj = await rest.objects.current(call.resource, call.namespace, call.name)
-        return respond(scale_of(obj))
+        return respond(form.one(scale_of(obj)))
     if request.method == "PUT":
         wanted = await _read(call, SCALE)
 
@@ -128,7 +141,7 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
         dry_run=bodies.dry_run(call.query),
         call=call,
     )
-    return respond(scale_of(out))
+    return respond(form.one(scale_of(out)))
 
 
 async def binding(rest: Rest, call: Call) -> web.StreamResponse:
@@ -173,6 +186,10 @@ async def binding(rest: Rest, call: Call) -> web.StreamResponse:
                 "",
                 name,
                 f'pod {name} is already assigned to node "{pod["spec"]["nodeName"]}"',
+            )
+        if dig(pod, "spec", "schedulingGates"):
+            raise errors.conflict(
+                where, "", name, f"pod {name} has non-empty .spec.schedulingGates"
             )
         if annotations:
             meta = {**meta, "annotations": {**(meta.get("annotations") or {}), **annotations}}

@@ -79,6 +79,12 @@ def accepted(
     return Accepted(JSON)
 
 
+def add_warning(response: web.StreamResponse, text: str) -> None:
+    """Add a Warning header, which kubectl prints."""
+    quoted = text.replace("\\", "\\\\").replace('"', '\\"')
+    response.headers.add("Warning", f'299 - "{quoted}"')
+
+
 def respond(
     body: Any,
     *,
@@ -101,8 +107,7 @@ def respond(
     fields = {"Cache-Control": "no-cache, private", **(headers or {}), "Content-Type": media}
     response = web.Response(body=raw, status=status, headers=fields)
     for text in _limited(dict.fromkeys(warnings)):
-        quoted = text.replace("\\", "\\\\").replace('"', '\\"')
-        response.headers.add("Warning", f'299 - "{quoted}"')
+        add_warning(response, text)
     if (
         request is not None
         and len(raw) > GZIP_ABOVE_BYTES

@@ -201,6 +201,7 @@ class Objects(Lister):
                 return None
             if call is not None:
                 self._note_manager(call, old, new)
+            resource.strategy.admit_update(new, old, self)
             self.group_admission.enforce(resource, new, old)
             self.hooks.of(resource).validate(new, old)
             return new

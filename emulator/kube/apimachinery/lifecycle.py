@@ -20,6 +20,7 @@ from podwire.emulator.kube.apimachinery.objects import (
     drop_nulls,
     items,
     name_of,
+    omit_empty_metadata,
     sub,
 )
 from podwire.emulator.kube.apimachinery.times import rfc3339
@@ -131,6 +132,7 @@ def check_namespace(
 def complete_create(resource: ResourceType, obj: Object) -> None:
     """Complete a new object, which has its identity, in place; StatusError 422."""
     strategy = resource.strategy
+    omit_empty_metadata(obj)
     strategy.set_defaults(obj)
     strategy.prepare_for_create(obj)
     # The status of a custom resource is absent at first: its schema may want something in it.
@@ -182,6 +184,7 @@ def prepare_update(
         out = copied(new)
     meta, had = sub(out, "metadata"), old["metadata"]
     drop_nulls(meta)
+    omit_empty_metadata(out)
     _check_preconditions(resource, meta, old)
     out["kind"], out["apiVersion"] = resource.kind, resource.group_version
     meta.pop("selfLink", None)
@@ -275,7 +278,10 @@ def _intent(resource: ResourceType, obj: Object) -> Object:
     left_out = ["metadata", "kind", "apiVersion"]
     if resource.subresource("status") is not None:
         left_out.append("status")
-    return {k: v for k, v in obj.items() if k not in left_out}
+    intent = {k: v for k, v in obj.items() if k not in left_out}
+    if resource.strategy.counts_annotations:
+        intent["metadata"] = {"annotations": dig(obj, "metadata", "annotations") or {}}
+    return intent
 
 
 def _status_update(resource: ResourceType, new: Object, old: Object) -> Object:
@@ -320,8 +326,8 @@ def delete_options(body: Any) -> DeleteOptions:
     if grace is not None and (not isinstance(grace, int) or isinstance(grace, bool)):
         raise errors.bad_request("gracePeriodSeconds must be an integer")
     policy = body.get("propagationPolicy") or ""
-    if not policy and body.get("orphanDependents"):
-        policy = "Orphan"
+    if not policy and body.get("orphanDependents") is not None:
+        policy = "Orphan" if body["orphanDependents"] else "Background"
     if policy not in ("", "Background", "Foreground", "Orphan"):
         known = ("Foreground", "Background", "Orphan", "nil")
         raise errors.invalid(
@@ -344,7 +350,7 @@ def plan_delete(
     resource: ResourceType, old: Object, options: DeleteOptions, now: float
 ) -> Deletion:
     """Decide what a DELETE does to an object.  Raises StatusError 409 for failed preconditions."""
-    meta = old["metadata"]
+    meta, strategy = old["metadata"], resource.strategy
     for asked, have, what in (
         (options.uid, meta.get("uid"), "UID"),
         (options.resource_version, meta.get("resourceVersion"), "ResourceVersion"),
@@ -365,8 +371,9 @@ def plan_delete(
         kept = [ORPHAN]
     elif options.policy == "Background":
         kept = []
+    elif strategy.orphans_by_default and not kept and not meta.get("deletionTimestamp"):
+        kept = [ORPHAN]
     finalizers += kept
-    strategy = resource.strategy
     grace = strategy.grace_period_s(old, options.grace_s)
     if not finalizers and grace == 0 and not _spec_finalizers(resource, old):
         return Deletion(True, None)

@@ -225,6 +225,23 @@ def check_labels(labels: Any, field: str) -> list[FieldError]:
     return out
 
 
+def byte_length(text: str) -> int:
+    """Return the length of a string in UTF-8, which is what Go counts."""
+    return len(text) if text.isascii() else len(text.encode(errors="surrogatepass"))
+
+
+def check_annotations(annotations: Any, field: str) -> list[FieldError]:
+    """Validate the keys and the total size of annotations."""
+    out: list[FieldError] = []
+    total = 0
+    for key, value in (annotations or {}).items():
+        out += [fe.invalid(field, key, text) for text in qualified_name(key.lower())]
+        total += len(key) + byte_length(str(value))
+    if total > MAX_ANNOTATION_BYTES:
+        out.append(fe.too_long(field, MAX_ANNOTATION_BYTES))
+    return out
+
+
 def check_metadata(
     obj: Object, *, namespaced: bool, name_check: NameCheck, is_builtin: bool
 ) -> list[FieldError]:
@@ -250,14 +267,7 @@ def check_metadata(
                 for t in dns1123_label(meta["namespace"])
             ]
     out += check_labels(meta.get("labels"), "metadata.labels")
-    total = 0
-    for key, value in (meta.get("annotations") or {}).items():
-        out += [
-            fe.invalid("metadata.annotations", key, text) for text in qualified_name(key.lower())
-        ]
-        total += len(key) + len(str(value))
-    if total > MAX_ANNOTATION_BYTES:
-        out.append(fe.too_long("metadata.annotations", MAX_ANNOTATION_BYTES))
+    out += check_annotations(meta.get("annotations"), "metadata.annotations")
     for i, owner in enumerate(owners):
         out += [
             fe.required(f"metadata.ownerReferences[{i}].{key}", f"{key} must not be empty")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -17,17 +18,26 @@ _RESOURCES: Final = ("cpu", "memory")
 
 
 def pod_qos_class(spec: Mapping[str, Any]) -> str:
-    """Return Guaranteed, Burstable or BestEffort for a pod's spec."""
+    """Return Guaranteed, Burstable or BestEffort for a pod's spec.
+
+    Pod-level resources, even empty ones, replace those of the containers.
+    """
+    holders = items(spec, "containers") + items(spec, "initContainers")
+    if spec.get("resources") is not None:
+        holders = [spec]
     has_any = False
     is_guaranteed = True
-    for container in items(spec, "containers") + items(spec, "initContainers"):
-        resources = container.get("resources") or {}
+    for holder in holders:
+        resources = holder.get("resources") or {}
         limits = resources.get("limits") or {}
         requests = resources.get("requests") or {}
         for name in _RESOURCES:
-            if name in limits or name in requests:
+            # An amount of zero counts as none; quantities are stored in canonical form.
+            limit = limits.get(name, "0")
+            request = requests.get(name, limit)
+            if limit != "0" or request != "0":
                 has_any = True
-            if name not in limits or requests.get(name, limits[name]) != limits[name]:
+            if limit == "0" or (request != limit and parse(request) != parse(limit)):
                 is_guaranteed = False
     if not has_any:
         return "BestEffort"

@@ -120,7 +120,8 @@ class Strategy(NamedTuple):
 
     A new object goes through ``set_defaults``, ``prepare_for_create``, ``begin``, ``validate``,
     ``validate_create`` and ``admit``; a changed one through ``prepare_for_update``,
-    ``set_defaults``, ``begin``, ``validate``, ``immutable`` and ``validate_update``.
+    ``set_defaults``, ``begin``, ``validate``, ``immutable``, ``validate_update`` and
+    ``admit_update``.
     Functions that return nothing change their first argument in place.
     """
 
@@ -150,6 +151,8 @@ class Strategy(NamedTuple):
     # Completes or rejects (StatusError 403) a new object by looking at others, as the default
     # admission plug-ins do.
     admit: Callable[[Object, Lister, random.Random], None] = _nothing
+    # (new, old, lister): rejects (StatusError 403) a valid update in the same way.
+    admit_update: Callable[[Object, Object, Lister], None] = _nothing
     # (new object, user): writes who has asked for it.
     note_user: Callable[[Object, Object], None] | None = None
     # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.
@@ -164,6 +167,8 @@ class Strategy(NamedTuple):
     unknown_fields: Callable[[Object], tuple[tuple[str | int, ...], ...]] = _no_paths
     # Whether metadata.generation counts the changes of what is wanted.
     has_generation: bool = False
+    # Whether it also counts changes of annotations, which the kind's controller passes on.
+    counts_annotations: bool = False
     # Members of metadata that a write to ``/status`` may change.
     status_metadata: tuple[str, ...] = ("annotations", "labels")
     # What field selectors may name besides name and namespace; false and 0 are values, None is "".
@@ -174,6 +179,10 @@ class Strategy(NamedTuple):
     allow_create_on_update: bool = False
     # Whether the answer to DELETE is the object and not a Status.
     return_deleted_object: bool = False
+    # Whether a DELETE without a propagation policy leaves the object's dependents running.
+    orphans_by_default: bool = False
+    # The warning for such a DELETE.
+    orphan_warning: str = ""
     # Names that cannot be deleted.
     immortal: tuple[str, ...] = ()
     # (object, the seconds asked for): how long a deleted object has to end.
@@ -220,6 +229,8 @@ class ResourceType(NamedTuple):
     # Has a webhook convert these objects, which ``from_storage`` needs then.
     prepare: Callable[[Iterable[Object]], Awaitable[None]] | None = None
     strategy: Strategy = Strategy()
+    # The warning that responses about a deprecated resource carry.
+    deprecation: str = ""
 
     @property
     def singular(self) -> str:

@@ -145,7 +145,7 @@ async def test_label_annotate_patch_set_edit_replace_and_rollout(world: RunningA
     container = shown["spec"]["template"]["spec"]["containers"][0]
     assert container["image"] == "nginx:1.25"
     assert [e["name"] for e in container["env"]] == ["A", "C", "E"]
-    assert shown["metadata"]["generation"] == 6
+    assert shown["metadata"]["generation"] == 7  # labels do not count, annotations do
     assert await world.ok("replace", "-f", "-", stdin=DEPLOYMENT) == (
         "deployment.apps/web replaced\n"
     )

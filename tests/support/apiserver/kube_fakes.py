@@ -269,7 +269,10 @@ class FakeApi:
         else:
             new = mergepatch.apply(copy.deepcopy(current), copy.deepcopy(body))
         if target.subresource == "status":
+            annotations = new["metadata"].get("annotations")
             new = copy.deepcopy(current) | {"status": new.get("status")}
+            if annotations:
+                new["metadata"]["annotations"] = annotations
         elif "status" in current:
             new["status"] = current["status"]
         new["metadata"] |= {

@@ -7,7 +7,7 @@ One pass decides one step; its effect comes back as events and leads to the next
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.controllers.deployment.core.rollout import (
     Size,
@@ -237,7 +237,7 @@ def _create_new(view: _View, replicas: int) -> list[Action]:
         message = f"Scaled up replica set {name_of(rs)} from 0 to {replicas}"
         created.append(_scaling_event(deployment, message))
     if annotations_of(deployment).get(REVISION) != annotations_of(rs)[REVISION]:
-        created.append(_mark(DEPLOYMENTS, deployment, {REVISION: annotations_of(rs)[REVISION]}))
+        created.append(_set_revision(deployment, annotations_of(rs)[REVISION]))
     return created
 
 
@@ -301,7 +301,7 @@ def _annotate_new(view: _View) -> list[Action]:
         actions.append(Patch.of(REPLICASETS, new, body))
     shown = wanted.get(REVISION) or have.get(REVISION, "")
     if shown and annotations_of(deployment).get(REVISION) != shown:
-        actions.append(_mark(DEPLOYMENTS, deployment, {REVISION: shown}))
+        actions.append(_set_revision(deployment, shown))
     return actions
 
 
@@ -349,5 +349,7 @@ def _scaling_event(deployment: Object, message: str) -> Emit:
     return Emit(reference, "Normal", "ScalingReplicaSet", message)
 
 
-def _mark(resource: Any, obj: Object, annotations: dict[str, str]) -> Patch:
-    return Patch.of(resource, obj, {"metadata": {"annotations": annotations}})
+def _set_revision(deployment: Object, revision: str) -> Patch:
+    """Annotate through the status, because other changes of annotations start a generation."""
+    body = {"metadata": {"annotations": {REVISION: revision}}}
+    return Patch.of(DEPLOYMENTS, deployment, body, "status")

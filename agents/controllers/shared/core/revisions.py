@@ -43,6 +43,8 @@ def revision_actions(
         actions.append(Patch(CONTROLLERREVISIONS, namespace_of(owner), name_of(current), body))
     limit = owner["spec"].get("revisionHistoryLimit")
     keep = 10 if limit is None else int(limit)
+    if keep < 0:  # a StatefulSet's way to keep all revisions
+        return actions
     live = {*used, hash_}
     idle = [r for r in ordered if _hash_of(r) not in live]
     # Old revisions that pods still use count against a DaemonSet's limit, but not a StatefulSet's.

@@ -14,6 +14,7 @@ from podwire.emulator.kube.apimachinery.kinds.apps.daemonset import KIND as DAEM
 from podwire.emulator.kube.apimachinery.kinds.apps.deployment import KIND as DEPLOYMENT
 from podwire.emulator.kube.apimachinery.kinds.apps.replicaset import KIND as REPLICA_SET
 from podwire.emulator.kube.apimachinery.kinds.apps.statefulset import KIND as STATEFUL_SET
+from podwire.emulator.kube.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod_with_secret
 from podwire.emulator.kube.apimachinery.kinds.networking.ingress import KIND as INGRESS
@@ -46,7 +47,8 @@ def kinds_of(
     beta_versions: Iterable[tuple[str, Iterable[str]]], kinds: Iterable[ResourceType]
 ) -> tuple[ResourceType, ...]:
     """Return ``kinds`` as an old API server has them, plus those of its beta versions."""
-    found = [_OLD_POD if kind is POD else kind for kind in kinds]
+    old_forms = {POD.kind: _OLD_POD, ENDPOINTS.kind: ENDPOINTS._replace(deprecation="")}
+    found = [kind if kind.group else old_forms.get(kind.kind, kind) for kind in kinds]
     for group_version, names in beta_versions:
         group, version = group_version.split("/")
         found += [_in_version(_BETA_KINDS[name], group, version) for name in names]

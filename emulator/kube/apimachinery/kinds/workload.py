@@ -18,7 +18,7 @@ from podwire.emulator.kube.apimachinery.gotext import string_map
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import set_pod_spec_defaults
 from podwire.emulator.kube.apimachinery.kinds.podspec.validation import validate_pod_spec
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
-from podwire.emulator.kube.apimachinery.names import check_labels
+from podwire.emulator.kube.apimachinery.names import check_annotations, check_labels
 from podwire.emulator.kube.apimachinery.objects import dig, sub
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ def validate_template(spec: Object) -> list[FieldError]:
     """``template`` of a workload's spec."""
     template = spec.get("template") or {}
     out = check_labels(dig(template, "metadata", "labels"), "spec.template.labels")
+    out += check_annotations(dig(template, "metadata", "annotations"), "spec.template.annotations")
     if dig(template, "spec", "ephemeralContainers"):
         text = "ephemeral containers not allowed in pod template"
         out.append(fe.forbidden("spec.template.spec.ephemeralContainers", text))

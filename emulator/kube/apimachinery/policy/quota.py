@@ -44,7 +44,7 @@ def add(total: Amounts, more: Amounts) -> None:
 def amounts_of_pod(spec: Object, kind: str) -> Amounts:
     """Return a pod's ``requests`` or ``limits``; ``spec.resources`` overrides the containers'."""
     pod_level = dig(spec, "resources", kind) or {}
-    return _amounts_of_containers(spec, kind) | {key: str(pod_level[key]) for key in pod_level}
+    return amounts_of_containers(spec, kind) | {key: str(pod_level[key]) for key in pod_level}
 
 
 def charged_amounts(spec: Object, kind: str) -> Amounts:
@@ -56,7 +56,7 @@ def charged_amounts(spec: Object, kind: str) -> Amounts:
     return total
 
 
-def _amounts_of_containers(spec: Object, kind: str) -> Amounts:
+def amounts_of_containers(spec: Object, kind: str) -> Amounts:
     """The ``requests`` or ``limits`` of all containers.
 
     Init containers run one after the other, alongside the sidecars that started before them.

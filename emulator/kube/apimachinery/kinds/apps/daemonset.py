@@ -31,7 +31,7 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.objects import set_default, sub
+from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -39,6 +39,9 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _STRATEGIES: Final = ("RollingUpdate", "OnDelete")
+_TEMPLATE_GENERATION: Final = "deprecated.daemonset.template.generation"
+# Of an int64; earlier releases stored whatever a client wrote into the annotation.
+_MAX_DIGITS: Final = 19
 
 
 def _set_defaults(obj: Object) -> None:
@@ -56,7 +59,7 @@ def _set_defaults(obj: Object) -> None:
 
 def _prepare_for_create(obj: Object) -> None:
     annotations = sub(sub(obj, "metadata"), "annotations")
-    annotations["deprecated.daemonset.template.generation"] = "1"
+    annotations[_TEMPLATE_GENERATION] = "1"
     obj["status"] = {
         "currentNumberScheduled": 0,
         "desiredNumberScheduled": 0,
@@ -65,10 +68,23 @@ def _prepare_for_create(obj: Object) -> None:
     }
 
 
+def _count_templates(new: Object, old: Object | None) -> list[FieldError]:
+    """Count the changes of the template in an annotation, which clients cannot change."""
+    if old is None:
+        return []
+    previous = dig(old, "metadata", "annotations", _TEMPLATE_GENERATION) or ""
+    count = int(previous) if previous.isdecimal() and len(previous) < _MAX_DIGITS else 1
+    if new["spec"]["template"] != dig(old, "spec", "template"):
+        count += 1
+    sub(new["metadata"], "annotations")[_TEMPLATE_GENERATION] = str(count)
+    return []
+
+
 def _validate_strategy(strategy: Object) -> list[FieldError]:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate") or {}
     if kind not in _STRATEGIES:
-        return [fe.not_supported("spec.updateStrategy.type", kind, _STRATEGIES)]
+        shown = fe.as_json({"Type": kind, "RollingUpdate": None})
+        return [fe.not_supported("spec.updateStrategy", shown, _STRATEGIES)]
     if kind == "OnDelete":
         return []
     where, out = "spec.updateStrategy.rollingUpdate", []
@@ -142,6 +158,7 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         set_defaults=_set_defaults,
         prepare_for_create=_prepare_for_create,
+        begin=_count_templates,
         validate=_validate,
         advise=advise_template,
         immutable=(IMMUTABLE_SELECTOR,),

@@ -85,7 +85,8 @@ def _validate_strategy(spec: Object) -> list[FieldError]:
             ]
         return []
     if kind != "RollingUpdate":
-        return [fe.not_supported("spec.strategy.type", kind, ("Recreate", "RollingUpdate"))]
+        shown = fe.as_json({"Type": kind, "RollingUpdate": None})
+        return [fe.not_supported("spec.strategy", shown, ("Recreate", "RollingUpdate"))]
     out: list[FieldError] = []
     for name in ("maxUnavailable", "maxSurge"):
         out += check_count_or_share(dig(rolling, name), f"spec.strategy.rollingUpdate.{name}")
@@ -134,6 +135,7 @@ KIND: Final = ResourceType(
         advise=advise_template,
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
+        counts_annotations=True,
         status_metadata=("annotations",),
     ),
 )

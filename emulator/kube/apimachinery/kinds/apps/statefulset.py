@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, TEMPLATE, printer_of
+from podwire.emulator.kube.apimachinery.kinds.core.validation.claims import validate_claim_spec
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_own_selector
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
 from podwire.emulator.kube.apimachinery.kinds.workload import (
@@ -14,6 +15,7 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_not_negative,
     validate_selected_template,
 )
+from podwire.emulator.kube.apimachinery.names import dns1123_label
 from podwire.emulator.kube.apimachinery.objects import (
     copy_json,
     dig,
@@ -39,13 +41,15 @@ def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_template_defaults(spec)
     set_default(spec, "replicas", 1)
+    set_default(spec, "serviceName", "")
     if not spec.get("podManagementPolicy"):
         spec["podManagementPolicy"] = "OrderedReady"
     strategy = sub(spec, "updateStrategy")
     if not strategy.get("type"):
         strategy["type"] = "RollingUpdate"
-    if strategy["type"] == "RollingUpdate":
-        set_default(sub(strategy, "rollingUpdate"), "partition", 0)
+        sub(strategy, "rollingUpdate")
+    if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
+        set_default(strategy["rollingUpdate"], "partition", 0)
     set_default(spec, "revisionHistoryLimit", 10)
     for claim in items(spec, "volumeClaimTemplates"):
         claim |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
@@ -63,9 +67,31 @@ def _validate(obj: Object) -> list[FieldError]:
         *validate_not_negative(spec, "replicas"),
         *validate_own_selector(spec, "statefulset"),
         *validate_selected_template(_with_claims(spec), "StatefulSet"),
-        *validate_not_negative(spec, "minReadySeconds", "revisionHistoryLimit"),
+        *validate_not_negative(spec, "minReadySeconds"),
         *_validate_strategies(spec),
+        *_validate_claim_templates(spec),
+        *_validate_names(obj),
     ]
+
+
+def _validate_claim_templates(spec: Object) -> list[FieldError]:
+    out: list[FieldError] = []
+    for i, claim in enumerate(items(spec, "volumeClaimTemplates")):
+        out += validate_claim_spec(claim.get("spec") or {}, f"spec.volumeClaimTemplates[{i}].spec")
+        if not name_of(claim):
+            # Upstream reports the volume that pods would get.
+            volume = f"spec.template.spec.volumes[{i}]"
+            out.append(fe.required(f"{volume}.persistentVolumeClaim.claimName"))
+            out.append(fe.required(f"{volume}.name"))
+    return out
+
+
+def _validate_names(obj: Object) -> list[FieldError]:
+    """Validate the names that become the pods' ``hostname`` and ``subdomain``."""
+    out = fe.checked("metadata.name", name_of(obj), dns1123_label)
+    if service := dig(obj, "spec", "serviceName"):
+        out += fe.checked("spec.serviceName", service, dns1123_label)
+    return out
 
 
 def _validate_strategies(spec: Object) -> list[FieldError]:
@@ -129,6 +155,16 @@ def _validate_update(new: Object, old: Object) -> list[FieldError]:
     return [fe.forbidden("spec", text)]
 
 
+def _advise(obj: Object) -> list[str]:
+    out = advise_template(obj)
+    if (dig(obj, "spec", "revisionHistoryLimit") or 0) < 0:
+        out.append(
+            "spec.revisionHistoryLimit: a negative value retains all historical revisions; "
+            "a value >= 0 is recommended"
+        )
+    return out
+
+
 def _prepare_for_create(obj: Object) -> None:
     obj["status"] = {"replicas": 0, "availableReplicas": 0}
 
@@ -147,7 +183,7 @@ KIND: Final = ResourceType(
         set_defaults=_set_defaults,
         prepare_for_create=_prepare_for_create,
         validate=_validate,
-        advise=advise_template,
+        advise=_advise,
         validate_update=_validate_update,
         has_generation=True,
     ),

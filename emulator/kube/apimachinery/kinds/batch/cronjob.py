@@ -20,6 +20,7 @@ from podwire.emulator.kube.apimachinery.columns import (
 from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
 from podwire.emulator.kube.apimachinery.gotext import label_selector
 from podwire.emulator.kube.apimachinery.kinds.batch.jobspec import validate_job_spec
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_job_template
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import set_pod_spec_defaults
 from podwire.emulator.kube.apimachinery.kinds.workload import validate_not_negative
 from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
@@ -42,7 +43,8 @@ def _set_defaults(obj: Object) -> None:
     set_default(spec, "suspend", False)
     set_default(spec, "successfulJobsHistoryLimit", 3)
     set_default(spec, "failedJobsHistoryLimit", 1)
-    template = sub(sub(spec, "jobTemplate"), "spec")
+    sub(sub(spec, "jobTemplate"), "metadata")
+    template = sub(spec["jobTemplate"], "spec")
     set_pod_spec_defaults(sub(sub(template, "template"), "spec"))
 
 
@@ -138,6 +140,7 @@ KIND: Final = ResourceType(
         validate_name=_validate_name,
         set_defaults=_set_defaults,
         validate=_validate,
+        advise=advise_job_template,
         has_generation=True,
     ),
 )

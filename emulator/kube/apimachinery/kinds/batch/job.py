@@ -60,6 +60,7 @@ def _set_defaults(obj: Object) -> None:
     set_default(spec, "backoffLimit", 6 if spec.get("backoffLimitPerIndex") is None else _MAX_INT32)
     set_default(spec, "completionMode", "NonIndexed")
     set_default(spec, "suspend", False)
+    set_default(spec, "manualSelector", False)
     policy = spec.get("podFailurePolicy")
     replacement = "TerminatingOrFailed" if policy is None else "Failed"
     set_default(spec, "podReplacementPolicy", replacement)
@@ -81,6 +82,14 @@ def _prepare_for_create(obj: Object) -> None:
         labels.setdefault(key, value)
     selected = sub(sub(spec, "selector"), "matchLabels")
     selected.setdefault(_CONTROLLER_UID, generated[_CONTROLLER_UID])
+
+
+def _inherit_labels(obj: Object, _: Object | None) -> list[FieldError]:
+    """Give a Job without labels those of its template, including the generated ones."""
+    labels = dig(obj, "spec", "template", "metadata", "labels")
+    if labels and not obj["metadata"].get("labels"):
+        obj["metadata"]["labels"] = dict(labels)
+    return []
 
 
 def _generated_labels(obj: Object) -> dict[str, str]:
@@ -209,11 +218,18 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         set_defaults=_set_defaults,
         prepare_for_create=_prepare_for_create,
+        begin=_inherit_labels,
         validate=_validate,
         advise=advise_template,
         validate_update=_validate_update,
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
+        orphans_by_default=True,
+        orphan_warning=(
+            "child pods are preserved by default when jobs are deleted; set "
+            "propagationPolicy=Background to remove them or set propagationPolicy=Orphan to "
+            "suppress this warning"
+        ),
         selectable_fields=lambda obj: {"status.successful": dig(obj, "status", "succeeded") or 0},
     ),
 )

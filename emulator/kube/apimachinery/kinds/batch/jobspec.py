@@ -9,6 +9,7 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_not_negative,
     validate_template,
 )
+from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
@@ -41,10 +42,19 @@ def validate_job_spec(spec: Object) -> list[FieldError]:
     elif spec.get("podFailurePolicy") is not None and restart != "Never":
         text = 'only "Never" is supported when podFailurePolicy is specified'
         out.append(fe.invalid("spec.template.spec.restartPolicy", restart, text))
+    manager = spec.get("managedBy")
+    if manager is not None and not _is_domain_prefixed_path(manager):
+        text = 'must be a domain-prefixed path (such as "acme.io/foo")'
+        out.append(fe.invalid("spec.managedBy", manager, text))
     policy = spec.get("podReplacementPolicy")
     known = ("Failed",) if spec.get("podFailurePolicy") is not None else _REPLACEMENTS
     out += fe.optional_one_of("spec.podReplacementPolicy", policy, known)
     return out + _validate_failure_policy(spec) + _validate_success_policy(spec)
+
+
+def _is_domain_prefixed_path(text: str) -> bool:
+    domain, _, path = text.partition("/")
+    return bool(path) and not dns1123_subdomain(domain)
 
 
 def _validate_mode(spec: Object) -> list[FieldError]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.kinds.core.validation.configdata import (
-    validate_data,
+    validate_config_map_data,
     validate_data_update,
 )
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
@@ -39,5 +39,7 @@ KIND: Final = ResourceType(
     short_names=("cm",),
     schema="core.v1.ConfigMap",
     printer=Printer((NAME, Column("Data", "Number of keys."), AGE), _row),
-    strategy=Strategy(validate=validate_data, validate_update=validate_data_update, advise=_advise),
+    strategy=Strategy(
+        validate=validate_config_map_data, validate_update=validate_data_update, advise=_advise
+    ),
 )

@@ -91,6 +91,7 @@ KIND: Final = ResourceType(
     short_names=("ep",),
     schema="core.v1.Endpoints",
     storage="services/endpoints",
+    deprecation="v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
     printer=Printer((NAME, Column("Endpoints", "The set of all endpoints."), AGE), _row),
     strategy=Strategy(set_defaults=_set_defaults, validate=_validate, allow_create_on_update=True),
 )

@@ -8,19 +8,20 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod
 from podwire.emulator.kube.apimachinery.kinds.core.podprinter import POD_PRINTER
+from podwire.emulator.kube.apimachinery.kinds.core.validation.podupdate import validate_pod_update
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_pod
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import (
     normalize_network,
     set_pod_spec_defaults,
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.ephemeral import update_ephemeral_containers
+from podwire.emulator.kube.apimachinery.kinds.podspec.placement import merge_label_keys
+from podwire.emulator.kube.apimachinery.kinds.podspec.resources import set_pod_request_defaults
 from podwire.emulator.kube.apimachinery.kinds.podspec.validation import validate_pod_spec
 from podwire.emulator.kube.apimachinery.objects import (
-    copy_json,
     dig,
     dump_json,
     items,
-    omit_empty_metadata,
     parse_json,
     set_default,
     sub,
@@ -43,12 +44,6 @@ if TYPE_CHECKING:
 
 # DefaultTolerationSeconds admission plug-in.
 EVICTION_TOLERATION_S: Final = 300
-_UPDATE_TEXT = (
-    "pod updates may not change fields other than `spec.containers[*].image`,"
-    "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
-    "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
-    "to 1 if it was previously negative)"
-)
 _STREAM: Final = ("create", "get")
 # Bytes of JSON above which it is not remembered whether a spec is right.
 _LONG_SPEC: Final = 8 * 1024
@@ -63,7 +58,6 @@ def evicted_after(kind: ResourceType, seconds: int) -> ResourceType:
 def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> None:
     """Also what the default admission plug-ins add without looking at other objects."""
     spec = sub(obj, "spec")
-    omit_empty_metadata(obj)
     set_pod_spec_defaults(spec)
     normalize_network(spec)
     # Only here: templates keep what was written.
@@ -71,6 +65,11 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
         resources = sub(container, "resources")
         for name, amount in (resources.get("limits") or {}).items():
             sub(resources, "requests").setdefault(name, amount)
+        if spec.get("hostNetwork"):
+            for port in items(container, "ports"):
+                port["hostPort"] = port.get("hostPort") or port.get("containerPort")
+    if spec["terminationGracePeriodSeconds"] < 0:
+        spec["terminationGracePeriodSeconds"] = 1
     set_default(spec, "enableServiceLinks", True)
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = "default"
@@ -94,7 +93,20 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
 
 
 def _prepare_for_create(obj: Object) -> None:
+    # Not among the defaults, which updates get too: pods of earlier releases lack these values.
+    set_pod_request_defaults(obj["spec"])
+    merge_label_keys(obj)
     obj["status"] = {"phase": "Pending", "qosClass": pod_qos_class(obj["spec"])}
+    if obj["spec"].get("schedulingGates"):
+        gated = {
+            "type": "PodScheduled",
+            "status": "False",
+            "lastProbeTime": None,
+            "lastTransitionTime": dig(obj, "metadata", "creationTimestamp"),
+            "reason": "SchedulingGated",
+            "message": "Scheduling is blocked due to non-empty scheduling gates",
+        }
+        obj["status"]["conditions"] = [gated]
 
 
 def _validate(obj: Object) -> list[FieldError]:
@@ -117,37 +129,6 @@ def _validate_create(obj: Object) -> list[FieldError]:
     if spec.get("nodeName") and spec.get("schedulingGates"):
         text = "cannot be set until all schedulingGates have been cleared"
         out.append(fe.forbidden("spec.nodeName", text))
-    return out
-
-
-def _validate_update(new: Object, old: Object) -> list[FieldError]:
-    """Only a few fields of the spec may change."""
-    after, before = new.get("spec") or {}, old.get("spec") or {}
-    for key in ("containers", "initContainers"):
-        if len(items(after, key)) != len(items(before, key)):
-            return [fe.forbidden(f"spec.{key}", "pod updates may not add or remove containers")]
-    out: list[FieldError] = []
-    grace_s, had_s = (spec.get("terminationGracePeriodSeconds") for spec in (after, before))
-    has_grace_changed = grace_s != had_s and not (grace_s == 1 and (had_s or 0) < 0)
-    if has_grace_changed or _mutable_removed(after) != _mutable_removed(before):
-        out.append(fe.forbidden("spec", _UPDATE_TEXT))
-    kept = items(after, "tolerations")
-    if any(t not in kept for t in items(before, "tolerations")):
-        out.append(
-            fe.forbidden("spec.tolerations", "existing toleration can not be modified except "
-                         "its tolerationSeconds")
-        )  # fmt: skip
-    return out
-
-
-def _mutable_removed(spec: Object) -> Object:
-    out: Object = copy_json(spec)
-    normalize_network(out)  # earlier releases stored empty fields
-    for key in ("containers", "initContainers"):
-        for container in items(out, key):
-            container.pop("image", None)
-    for key in ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds"):
-        out.pop(key, None)
     return out
 
 
@@ -208,7 +189,7 @@ KIND: Final = ResourceType(
         validate=_validate,
         advise=advise_pod,
         validate_create=_validate_create,
-        validate_update=_validate_update,
+        validate_update=validate_pod_update,
         admit=admit_pod,
         has_generation=True,
         selectable_fields=_selectable_fields,

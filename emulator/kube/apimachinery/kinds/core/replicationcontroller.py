@@ -62,6 +62,7 @@ KIND: Final = ResourceType(
         validate=_validate,
         advise=advise_template,
         has_generation=True,
+        orphans_by_default=True,
         selectable_fields=lambda obj: {"status.replicas": dig(obj, "status", "replicas") or 0},
     ),
 )

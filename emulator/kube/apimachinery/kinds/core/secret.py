@@ -16,8 +16,8 @@ from podwire.emulator.kube.apimachinery.columns import (
     text_at,
 )
 from podwire.emulator.kube.apimachinery.kinds.core.validation.configdata import (
-    validate_data,
     validate_data_update,
+    validate_secret_data,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, sub
 from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
@@ -49,7 +49,7 @@ def _set_defaults(obj: Object) -> None:
 def _validate(obj: Object) -> list[FieldError]:
     """Secrets of a known type have what that type is read for."""
     data, kind = obj.get("data") or {}, str(obj.get("type"))
-    out = validate_data(obj)
+    out = validate_secret_data(obj)
     if kind == "kubernetes.io/service-account-token":
         name = "kubernetes.io/service-account.name"
         if not dig(obj, "metadata", "annotations", name):
@@ -75,6 +75,16 @@ def _validate_json(encoded: str, where: str) -> list[FieldError]:
     return [fe.invalid(where, "<secret contents redacted>", text)]
 
 
+def _advise(obj: Object) -> list[str]:
+    """Warn about a TLS Secret whose parts are not PEM; upstream also parses them."""
+    if obj["type"] != "kubernetes.io/tls":
+        return []
+    for key, part in (("tls.crt", "certificate"), ("tls.key", "key")):
+        if b"-----BEGIN " not in base64.b64decode(obj["data"][key]):
+            return [f"tls: failed to find any PEM data in {part} input"]
+    return []
+
+
 KIND: Final = ResourceType(
     group="",
     version="v1",
@@ -90,6 +100,7 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         set_defaults=_set_defaults,
         validate=_validate,
+        advise=_advise,
         validate_update=validate_data_update,
         immutable=(Immutable("type"),),
         selectable_fields=lambda obj: {"type": obj.get("type")},

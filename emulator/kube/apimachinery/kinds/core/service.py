@@ -30,7 +30,6 @@ from podwire.emulator.kube.apimachinery.objects import (
     items,
     name_of,
     omit_empty,
-    omit_empty_metadata,
     set_default,
     sub,
 )
@@ -56,7 +55,6 @@ def with_families(kind: ResourceType, versions: tuple[int, ...]) -> ResourceType
 
 def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
-    omit_empty_metadata(obj)
     omit_empty(spec, _KEPT)
     disambiguate(spec, "clusterIP", "clusterIPs", "externalIPs", "loadBalancerSourceRanges")
     for key, value in (("sessionAffinity", "None"), ("type", "ClusterIP")):

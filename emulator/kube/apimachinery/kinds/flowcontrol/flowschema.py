@@ -20,7 +20,6 @@ from podwire.emulator.kube.apimachinery.objects import (
     items,
     name_of,
     omit_empty,
-    omit_empty_metadata,
     sub,
 )
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
@@ -40,7 +39,6 @@ _VERBS: Final = (
 
 
 def _set_defaults(obj: Object) -> None:
-    omit_empty_metadata(obj)
     spec = sub(obj, "spec")
     omit_empty(spec)
     spec.setdefault("matchingPrecedence", _DEFAULT_PRECEDENCE)

@@ -11,7 +11,6 @@ from podwire.emulator.kube.apimachinery.kinds.flowcontrol.advice import advise
 from podwire.emulator.kube.apimachinery.objects import (
     dig,
     name_of,
-    omit_empty_metadata,
     set_default,
     sub,
 )
@@ -31,7 +30,6 @@ _HASH_BITS: Final = 60
 
 
 def _set_defaults(obj: Object) -> None:
-    omit_empty_metadata(obj)
     spec = sub(obj, "spec")
     for kind, shares in _SHARES.items():
         if (level := spec.get(kind.lower())) is not None:

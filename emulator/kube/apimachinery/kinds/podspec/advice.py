@@ -46,6 +46,13 @@ def advise_template(obj: Object) -> list[str]:
     return [*_name(obj, "Pod names and hostnames, which"), *_advice(template, "spec.template.")]
 
 
+def advise_job_template(cron_job: Object) -> list[str]:
+    """Return the warnings about the pods of a CronJob."""
+    template = dig(cron_job, "spec", "jobTemplate", "spec", "template") or {}
+    advice = _advice(template, "spec.jobTemplate.spec.template.")
+    return [*_name(cron_job, "Pod names and hostnames, which"), *advice]
+
+
 def _name(obj: Object, use: str) -> Iterator[str]:
     if wrong := dns1123_label(name_of(obj)):
         yield f"metadata.name: this is used in {use} {_SURPRISING}[{' '.join(wrong)}]"
@@ -81,6 +88,9 @@ def _advice(pod: Object, prefix: str) -> Iterator[str]:
                 yield f"{at}.{key}[{i}].{field}: duplicate {kind} {quote(value)}"
             if not value and key == "imagePullSecrets":
                 yield f'{at}.{key}[{i}].{field}: invalid empty name ""'
+    if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
+        text = "must be >= 0; negative values are invalid and will be treated as 1"
+        yield f"{at}.terminationGracePeriodSeconds: {text}"
     ports: dict[tuple[Any, Any], tuple[str, Object]] = {}
     for key in ("initContainers", "containers"):
         for i, container in enumerate(items(spec, key)):

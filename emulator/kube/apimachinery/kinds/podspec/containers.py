@@ -13,21 +13,16 @@ from podwire.emulator.kube.apimachinery.kinds.podspec.probes import (
     validate_init_container,
     validate_lifecycle,
 )
+from podwire.emulator.kube.apimachinery.kinds.podspec.resources import validate_container_resources
 from podwire.emulator.kube.apimachinery.kinds.podspec.security import validate_container_security
 from podwire.emulator.kube.apimachinery.kinds.ports import PROTOCOLS
-from podwire.emulator.kube.apimachinery.kinds.resourcenames import (
-    can_overcommit,
-    check_amount,
-    check_container_name,
-)
 from podwire.emulator.kube.apimachinery.names import (
     descending_path,
     dns1123_label,
     port_name,
     port_number,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.apimachinery.quantity import parse
+from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
@@ -76,7 +71,7 @@ def validate_containers(spec: Object, key: str, field: str, names: set[str]) -> 
         out += fe.one_of(f"{where}.imagePullPolicy", policy, _PULL_POLICIES)
         policy = container.get("terminationMessagePolicy")
         out += fe.one_of(f"{where}.terminationMessagePolicy", policy, _MESSAGE_POLICIES)
-        out += _validate_resources(container.get("resources"), f"{where}.resources")
+        out += validate_container_resources(container, f"{where}.resources")
         out += validate_container_security(container, where)
     return out
 
@@ -128,28 +123,6 @@ def _validate_ports(ports: list[Object], field: str, *, host_network: bool) -> l
                 text = "must match `containerPort` when `hostNetwork` is true"
                 out.append(fe.invalid(f"{where}.hostPort", host, text))
         out += fe.one_of(f"{where}.protocol", port.get("protocol"), PROTOCOLS)
-    return out
-
-
-def _validate_resources(value: Any, field: str) -> list[FieldError]:
-    out: list[FieldError] = []
-    limits, requests = dig(value, "limits") or {}, dig(value, "requests") or {}
-    for part, amounts in (("limits", limits), ("requests", requests)):
-        for name, text in amounts.items():
-            where = f"{field}.{part}[{name}]"
-            out += check_container_name(name, where) + check_amount(name, text, where)
-    for name, text in requests.items():
-        most = limits.get(name)
-        if most is None:
-            if not can_overcommit(name):
-                text = "Limit must be set for non overcommitable resources"
-                out.append(fe.required(f"{field}.limits", text))
-        elif parse(text) != parse(most) and not can_overcommit(name):
-            why = f"must be equal to {name} limit of {most}"
-            out.append(fe.invalid(f"{field}.requests", str(text), why))
-        elif parse(text) > parse(most):
-            why = f"must be less than or equal to {name} limit of {most}"
-            out.append(fe.invalid(f"{field}.requests", str(text), why))
     return out
 
 

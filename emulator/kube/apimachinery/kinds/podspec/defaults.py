@@ -27,7 +27,7 @@ def _handler(handler: Object) -> None:
         set_default(handler["grpc"], "service", "")
 
 
-def _container(container: Object, *, host_network: bool) -> None:
+def _container(container: Object) -> None:
     image = str(container.get("image") or "")
     if not container.get("imagePullPolicy"):
         last = image.rsplit("/", 1)[-1]
@@ -42,8 +42,6 @@ def _container(container: Object, *, host_network: bool) -> None:
     for port in container.get("ports") or []:
         if not port.get("protocol"):
             port["protocol"] = "TCP"
-        if host_network and not port.get("hostPort"):
-            port["hostPort"] = port.get("containerPort")
     for key in _PROBES:
         probe = container.get(key)
         if isinstance(probe, dict):
@@ -118,10 +116,9 @@ def set_pod_spec_defaults(spec: Object) -> None:
         set_default(spec, "serviceAccount", spec["serviceAccountName"])
     elif spec.get("serviceAccount"):
         spec["serviceAccountName"] = spec["serviceAccount"]
-    host_network = bool(spec.get("hostNetwork"))
     for key in ("initContainers", "containers", "ephemeralContainers"):
         for container in spec.get(key) or []:
-            _container(container, host_network=host_network)
+            _container(container)
     for volume in spec.get("volumes") or []:
         if set(volume) <= {"name"}:
             volume["emptyDir"] = {}

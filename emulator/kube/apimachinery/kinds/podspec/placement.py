@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_requirement
+from podwire.emulator.kube.apimachinery.kinds.labelselector import (
+    validate_label_selector,
+    validate_requirement,
+)
 from podwire.emulator.kube.apimachinery.names import label_value, qualified_name
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
@@ -14,6 +17,34 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+_REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
+_PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
+# The fields that name labels of the pod itself, and how its values select other pods.
+_LABEL_KEYS: Final = {"matchLabelKeys": "In", "mismatchLabelKeys": "NotIn"}
+
+
+def merge_label_keys(pod: Object) -> None:
+    """Add the values of a new pod's ``matchLabelKeys`` to the selectors next to them, in place."""
+    spec, labels = pod["spec"], dig(pod, "metadata", "labels") or {}
+    terms = list(items(spec, "topologySpreadConstraints"))
+    for kind in ("podAffinity", "podAntiAffinity"):
+        terms += items(spec, "affinity", kind, _REQUIRED)
+        for each in items(spec, "affinity", kind, _PREFERRED):
+            terms.append(each.get("podAffinityTerm") or {})
+    for term in terms:
+        if term.get("labelSelector") is not None:
+            _merge_into_selector(term, labels)
+
+
+def _merge_into_selector(term: Object, labels: Object) -> None:
+    selector = term["labelSelector"]
+    for field, operator in _LABEL_KEYS.items():
+        for key in items(term, field):
+            if key not in labels:
+                continue
+            expression = {"key": key, "operator": operator, "values": [labels[key]]}
+            if expression not in items(selector, "matchExpressions"):
+                selector.setdefault("matchExpressions", []).append(expression)
 
 
 def validate_tolerations(entries: list[Object], field: str) -> list[FieldError]:
@@ -49,29 +80,31 @@ def validate_placement(spec: Object, field: str) -> list[FieldError]:
     """``affinity`` and ``topologySpreadConstraints`` of a pod."""
     out: list[FieldError] = []
     base = f"{field}.affinity"
-    required, preferred = (
-        f"{when}DuringSchedulingIgnoredDuringExecution" for when in ("required", "preferred")
-    )
     nodes = dig(spec, "affinity", "nodeAffinity") or {}
-    if nodes.get(required) is not None:
-        at = f"{base}.nodeAffinity.{required}.nodeSelectorTerms"
-        terms = items(nodes, required, "nodeSelectorTerms")
+    if nodes.get(_REQUIRED) is not None:
+        at = f"{base}.nodeAffinity.{_REQUIRED}.nodeSelectorTerms"
+        terms = items(nodes, _REQUIRED, "nodeSelectorTerms")
         if not terms:
             out.append(fe.required(at, "must have at least one node selector term"))
         for i, term in enumerate(terms):
             out += _validate_node_term(term, f"{at}[{i}]")
-    for i, each in enumerate(items(nodes, preferred)):
-        at = f"{base}.nodeAffinity.{preferred}[{i}]"
+    for i, each in enumerate(items(nodes, _PREFERRED)):
+        at = f"{base}.nodeAffinity.{_PREFERRED}[{i}]"
         out += _validate_weight(each, at)
         out += _validate_node_term(each.get("preference") or {}, f"{at}.preference")
     for kind in ("podAffinity", "podAntiAffinity"):
         section = dig(spec, "affinity", kind) or {}
-        for i, term in enumerate(items(section, required)):
-            out += _validate_pod_term(term, f"{base}.{kind}.{required}[{i}]")
-        for i, each in enumerate(items(section, preferred)):
-            at = f"{base}.{kind}.{preferred}[{i}]"
+        for i, term in enumerate(items(section, _REQUIRED)):
+            out += _validate_pod_term(term, f"{base}.{kind}.{_REQUIRED}[{i}]")
+        for i, each in enumerate(items(section, _PREFERRED)):
+            at = f"{base}.{kind}.{_PREFERRED}[{i}]"
             out += _validate_weight(each, at)
             out += _validate_pod_term(each.get("podAffinityTerm") or {}, f"{at}.podAffinityTerm")
+    return out + _validate_spread(spec, field)
+
+
+def _validate_spread(spec: Object, field: str) -> list[FieldError]:
+    out: list[FieldError] = []
     taken: list[tuple[Any, Any]] = []
     for i, each in enumerate(items(spec, "topologySpreadConstraints")):
         at = f"{field}.topologySpreadConstraints[{i}]"
@@ -88,7 +121,30 @@ def validate_placement(spec: Object, field: str) -> list[FieldError]:
             shown = f"{{{pair[0]}, {pair[1]}}}"
             out.append(fe.duplicate(f"{first}.{{topologyKey, whenUnsatisfiable}}", shown))
         taken.append(pair)
+        out += _validate_min_domains(each, f"{at}.minDomains")
+        for policy in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
+            out += fe.optional_one_of(f"{at}.{policy}", each.get(policy), ("Honor", "Ignore"))
+        out += _validate_pod_selection(each, at)
     return out
+
+
+def _validate_min_domains(constraint: Object, at: str) -> list[FieldError]:
+    domains, action = constraint.get("minDomains"), constraint.get("whenUnsatisfiable")
+    if domains is None:
+        return []
+    out = [] if domains > 0 else [fe.invalid(at, domains, "must be greater than zero")]
+    if action != "DoNotSchedule":
+        text = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
+        out.append(fe.invalid(at, domains, text))
+    return out
+
+
+def _validate_pod_selection(term: Object, at: str) -> list[FieldError]:
+    """Validate how an affinity term or a spread constraint selects pods."""
+    if term.get("labelSelector") is not None:
+        return validate_label_selector(term["labelSelector"], f"{at}.labelSelector")
+    text = "must not be specified when labelSelector is not set"
+    return [fe.forbidden(f"{at}.{field}", text) for field in _LABEL_KEYS if term.get(field)]
 
 
 def _validate_weight(each: Object, at: str) -> list[FieldError]:
@@ -106,6 +162,8 @@ def _validate_node_term(term: Object, at: str) -> list[FieldError]:
 
 
 def _validate_pod_term(term: Object, at: str) -> list[FieldError]:
+    out = _validate_pod_selection(term, at)
+    out += validate_label_selector(term.get("namespaceSelector") or {}, f"{at}.namespaceSelector")
     if not term.get("topologyKey"):
-        return [fe.required(f"{at}.topologyKey", "can not be empty")]
-    return []
+        out.append(fe.required(f"{at}.topologyKey", "can not be empty"))
+    return out

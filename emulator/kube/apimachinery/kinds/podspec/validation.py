@@ -15,6 +15,7 @@ from podwire.emulator.kube.apimachinery.kinds.podspec.placement import (
     validate_placement,
     validate_tolerations,
 )
+from podwire.emulator.kube.apimachinery.kinds.podspec.resources import validate_pod_resources
 from podwire.emulator.kube.apimachinery.kinds.podspec.security import validate_pod_security
 from podwire.emulator.kube.apimachinery.kinds.podspec.volumes import validate_volumes
 from podwire.emulator.kube.apimachinery.names import (
@@ -50,15 +51,7 @@ def validate_pod_spec(spec: Object, field: str) -> list[FieldError]:
     out += validate_pod_security(spec, field)
     out += fe.one_of(f"{field}.restartPolicy", spec.get("restartPolicy"), RESTART_POLICIES)
     out += fe.one_of(f"{field}.dnsPolicy", spec.get("dnsPolicy"), _DNS_POLICIES)
-    grace = spec.get("terminationGracePeriodSeconds")
-    if isinstance(grace, int) and grace < 0:
-        out.append(
-            fe.invalid(
-                f"{field}.terminationGracePeriodSeconds",
-                grace,
-                fe.NEGATIVE,
-            )
-        )
+    out += validate_pod_resources(spec, f"{field}.resources")
     out += check_labels(spec.get("nodeSelector"), f"{field}.nodeSelector")
     for key, check in (
         ("nodeName", dns1123_subdomain),

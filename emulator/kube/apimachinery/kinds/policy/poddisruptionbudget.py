@@ -35,6 +35,11 @@ def _validate(obj: Object) -> list[FieldError]:
     return out
 
 
+def _prepare_for_create(obj: Object) -> None:
+    counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
+    obj["status"] = dict.fromkeys(counts, 0)
+
+
 def _row(obj: Object, now: float) -> list[Any]:
     def bound(field: str) -> str:
         value = dig(obj, "spec", field)
@@ -64,5 +69,10 @@ KIND: Final = ResourceType(
         ),
         _row,
     ),
-    strategy=Strategy(validate=_validate, has_generation=True, allow_unconditional_update=False),
+    strategy=Strategy(
+        prepare_for_create=_prepare_for_create,
+        validate=_validate,
+        has_generation=True,
+        allow_unconditional_update=False,
+    ),
 )

@@ -73,7 +73,7 @@ def replica_set(
 def steps(owner: Object, *replica_sets: Object, pods: Object | None = None) -> list[Any]:
     """Return the writes of the next step, without that of the status."""
     plan = plan_deployment(owner, replica_sets, pods or {}, NOW)
-    return [action for action in writes(plan) if getattr(action, "subresource", "") != "status"]
+    return [action for action in writes(plan) if "status" not in getattr(action, "body", {})]
 
 
 def sizes(owner: Object, *replica_sets: Object, pods: Object | None = None) -> dict[str, int]:

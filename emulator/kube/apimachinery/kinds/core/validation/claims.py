@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.kinds.amounts import check_amounts
 from podwire.emulator.kube.apimachinery.kinds.core.accessmodes import ACCESS_MODES, VOLUME_MODES
+from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
 from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.quantity import parse
@@ -30,6 +31,7 @@ def validate_claim_spec(spec: Object, field: str) -> list[FieldError]:
     if "ReadWriteOncePod" in modes and len(modes) > 1:
         text = "may not use ReadWriteOncePod with other access modes"
         out.append(fe.forbidden(f"{field}.accessModes", text))
+    out += validate_label_selector(spec.get("selector") or {}, f"{field}.selector")
     requests, where = dig(spec, "resources", "requests") or {}, f"{field}.resources[storage]"
     wrong = check_amounts(requests, f"{field}.resources.requests")
     if "storage" not in requests:

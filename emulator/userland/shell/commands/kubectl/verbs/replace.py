@@ -33,7 +33,8 @@ async def replace(kube: Session) -> int:
             report(kube, kind, new, "replaced")
             continue
         try:
-            gone = await kube.request("DELETE", path, body={"gracePeriodSeconds": grace})
+            options = {"gracePeriodSeconds": grace, "propagationPolicy": "Background"}
+            gone = await kube.request("DELETE", path, body=options)
         except ApiError as error:
             if not error.is_not_found:
                 raise
