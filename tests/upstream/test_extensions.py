@@ -19,6 +19,8 @@ import pytest
 from podwire.agents.calico.resources import crds
 from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
 from tests.support.harness import Podwire, wait_for
+from tests.support.other_packages import write_metadata
+from tests.support.paths import ROOT
 from tests.support.upstream import server_directory
 
 if TYPE_CHECKING:
@@ -52,10 +54,11 @@ spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}
 
 
 @contextlib.contextmanager
-def running(**fields: Any) -> Iterator[Podwire]:
+def running(name: str, *import_path: Path, **fields: Any) -> Iterator[Podwire]:
     """Run a cluster with these fields of the cluster file."""
     home = Path(tempfile.mkdtemp(prefix="pw-"))
-    podwire, file = Podwire(home, f"ext{os.getpid()}-{home.name[-4:].encode().hex()}"), home / "c"
+    podwire, file = Podwire(home, f"{name}{os.getpid()}"), home / "cluster.yaml"
+    podwire.import_path = [*map(str, import_path)]
     file.write_text(json.dumps({"apiVersion": "podwire.dev/v1alpha1", "kind": "Cluster", **fields}))
     try:
         directory = str(server_directory())
@@ -70,7 +73,7 @@ def running(**fields: Any) -> Iterator[Podwire]:
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Podwire]:
     network = {"type": "calico"}
-    with running(nodes=2, racks=2, clients=1, rbac=True, network=network) as podwire:
+    with running("calico", nodes=2, racks=2, clients=1, rbac=True, network=network) as podwire:
         yield podwire
 
 
@@ -190,9 +193,18 @@ def test_roles_policies_and_quotas_apply_to_calicos_kinds(cluster: Podwire) -> N
     as_ann = (*here, "--as", "ann")
     own = network_set("own", "NetworkSet")
     assert "Forbidden" in apply(cluster, own, *as_ann, check=False).err
-    cluster.kubectl(*here, "create", "role", "sets", "--verb=*", f"--resource=networksets.{CALICO}")
-    cluster.kubectl(*here, "create", "rolebinding", "sets", "--role=sets", "--user=ann")
-    wait_for("the binding", lambda: not apply(cluster, own, *as_ann, check=False).code)
+
+    def allow(verb: str) -> None:
+        sets = f"networksets.{CALICO}"
+        cluster.kubectl(*here, "create", "role", verb, f"--verb=get,{verb}", f"--resource={sets}")
+        cluster.kubectl(*here, "create", "rolebinding", verb, f"--role={verb}", "--user=ann")
+        query = (*as_ann, "auth", "can-i", verb, sets)
+        wait_for("the binding", lambda: not cluster.kubectl(*query, check=False).code)
+
+    allow("patch")
+    assert "cannot create" in apply(cluster, own, *as_ann, "--server-side", check=False).err
+    allow("create")
+    apply(cluster, own, *as_ann, "--server-side")
 
     cluster.kubectl(*here, "create", "configmap", "barred", "--from-literal=user=ann")
     rule = {"apiGroups": [CALICO], "apiVersions": ["*"], "resources": ["networksets"]}
@@ -352,7 +364,7 @@ webhooks:
 
 
 def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
-    with running(nodes=2, clients=1, addons={"metrics": False}) as cluster:
+    with running("flat", nodes=2, clients=1, addons={"metrics": False}) as cluster:
         here = start_web(cluster, "flat")
         until_served_to_client(cluster, here, "172.17.7.")
 
@@ -386,9 +398,21 @@ def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
 
 
 def test_the_speaker_announces_a_users_pool_by_bgp() -> None:
-    with running(nodes=2, racks=1, clients=1, rbac=True) as cluster:
+    with running("bgp", nodes=2, racks=1, clients=1, rbac=True) as cluster:
         here = start_web(cluster, "routed")
         until_served_to_client(cluster, here, "198.51.100.")
         apply(cluster, metallb("IPAddressPool", "own", {"addresses": ["192.0.2.8/29"]}))
         apply(cluster, metallb("BGPAdvertisement", "own", {}))
         until_served_to_client(cluster, here, "192.0.2.")
+
+
+def test_another_packages_network_has_its_kinds_and_admission(tmp_path: Path) -> None:
+    entry_points = {"podwire.networks": {"lanes": "tests.upstream.network_with_kinds:WithKinds"}}
+    path = (ROOT, ROOT / "examples/own-network", write_metadata(tmp_path, "lanes", entry_points))
+    with running("lanes", *path, nodes=1, network={"type": "lanes"}) as cluster:
+        stored_as = {"plain.example.com": "plain.example.com/v1", "stored.example.com": "lanes/v7"}
+        for group, version in stored_as.items():
+            first = apply(cluster, resource(f"{group}/v1", "Lane", "first", {}))
+            assert first.err == f"Warning: seen as {version}\n"
+            second = apply(cluster, resource(f"{group}/v1", "Lane", "second", {}), check=False)
+            assert 'Invalid value: "second": there is a lane already' in second.err

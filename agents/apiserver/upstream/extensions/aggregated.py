@@ -12,13 +12,18 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.apiserver.admission.control import BINDINGS, MUTATING, VALIDATING
 from podwire.agents.apiserver.admission.core.request import GROUP as ADMISSION_GROUP
 from podwire.agents.apiserver.aggregation.core import identity
+from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.protocol.patching import APPLY
 from podwire.agents.apiserver.protocol.request import Request
+from podwire.agents.apiserver.rbac.core.attributes import Attributes, forbidden_error
 from podwire.agents.apiserver.upstream.extensions.core import webhooks
 from podwire.agents.apiserver.upstream.extensions.core.api_services import METRICS
 from podwire.agents.apiserver.upstream.extensions.core.paths import Target, target_of
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
-from podwire.emulator.kube.apimachinery.status import no_such_path, unauthorized
+from podwire.emulator.kube.apimachinery.status import no_such_path, unauthorized, unavailable
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import SUBJECTACCESSREVIEWS
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -26,9 +31,11 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.assembly import Assembly
+    from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.upstream.extensions.copies import Copies
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.client.rest import RestClient
 
 _POLICIES: Final = "validatingadmissionpolicies"
 # The schemas are those of the CustomResourceDefinitions, which the real API server publishes.  It
@@ -42,7 +49,10 @@ _OPENAPI: Final = {
 class AggregatedApis:
     """Passes requests for its groups to the built-in API server's handlers."""
 
-    def __init__(self, parts: Assembly, copies: Copies, stored_groups: Collection[str]) -> None:
+    def __init__(
+        self, client: RestClient, parts: Assembly, copies: Copies, stored_groups: Collection[str]
+    ) -> None:
+        self._client = client
         self._parts = parts
         self._copies = copies
         self._stored_groups = stored_groups
@@ -65,12 +75,33 @@ class AggregatedApis:
         is_read = http.method in ("GET", "HEAD")
         if not target.plural or (is_read and target.group != METRICS.group):
             return await self._parts.handler.handle(request, user)
+        if http.method == "PATCH" and bodies.media_type(request) == APPLY:
+            await self._authorize_creation(target, user)
         with self._copies.kept():
             if target.group == METRICS.group:
                 await self._fetch_measured(target)
             else:
                 await asyncio.gather(self._fetch_namespace(target), self._fetch_admission(target))
             return await self._parts.handler.handle(request, user)
+
+    async def _authorize_creation(self, target: Target, user: UserInfo) -> None:
+        """Raise StatusError 403 if a server-side apply would create what its user may not.
+
+        The real API server has authorized only the verb patch.
+        """
+        resource = self._parts.registry.get(target.group, target.version, target.plural)
+        await self._parts.cache.fresh()
+        if self._parts.objects.peek(resource, target.namespace, target.name) is not None:
+            return
+        attributes = Attributes(
+            "create", target.group, target.plural, namespace=target.namespace, name=target.name
+        )
+        try:
+            review = await self._client.create(SUBJECTACCESSREVIEWS, _review_of(user, attributes))
+        except (ApiError, ApiUnreachableError) as error:
+            raise unavailable(f"cannot authorize the request: {error}") from None
+        if not dig(review, "status", "allowed"):
+            raise forbidden_error(user, attributes)
 
     def _core(self, plural: str) -> ResourceType:
         return self._parts.registry.get("", "v1", plural)
@@ -114,3 +145,15 @@ class AggregatedApis:
             return []
         resources = self._parts.registry.resources(group, version)
         return [each for each in resources if each.kind == wanted.get("kind")]
+
+
+def _review_of(user: UserInfo, attributes: Attributes) -> Object:
+    """Return the SubjectAccessReview of a request."""
+    fields = ("verb", "group", "resource", "namespace", "name")
+    spec = {
+        "user": user.name,
+        "groups": list(user.groups),
+        "extra": {key: list(values) for key, values in user.extra},
+        "resourceAttributes": {field: getattr(attributes, field) for field in fields},
+    }
+    return {"metadata": {}, "spec": spec}

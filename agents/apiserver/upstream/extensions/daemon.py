@@ -130,7 +130,7 @@ class Extensions:
         config, env = self._config, self._env
         copies = Copies(self._client, parts.cache)
         webhook = Webhook(config, parts, copies)
-        aggregated = AggregatedApis(parts, copies, config.storage_roots)
+        aggregated = AggregatedApis(self._client, parts, copies, config.storage_roots)
 
         async def handle(http: web.BaseRequest) -> web.StreamResponse:
             try:
@@ -165,6 +165,11 @@ class Extensions:
 
 def _config_of_parts(config: ApiServerConfig) -> ApiServerConfig:
     """Return the configuration of a built-in API server that only handles forwarded requests."""
+    stored = tuple(
+        each
+        for each in (*config.definitions, *config.default_definitions)
+        if each["spec"]["group"] in config.storage_roots
+    )
     return dataclasses.replace(
         config,
         tokens={},
@@ -172,5 +177,5 @@ def _config_of_parts(config: ApiServerConfig) -> ApiServerConfig:
         # The real API server forwards no request for metrics without their APIService.
         always_serves_metrics=True,
         # Served even before the definitions are known, and after a user has deleted one.
-        default_definitions=config.definitions,
+        default_definitions=stored,
     )

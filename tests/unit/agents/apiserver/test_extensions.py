@@ -42,12 +42,12 @@ LOG = logging.getLogger("test")
 @pytest.mark.parametrize(
     ("path", "target"),
     [
-        ("/apis/g/v1", Target("g")),
-        ("/apis/g/v1/pools", Target("g", "", "pools")),
-        ("/apis/g/v1/pools/a/status", Target("g", "", "pools", "a")),
-        ("/apis/g/v1/namespaces/n/sets", Target("g", "n", "sets")),
-        ("/apis/g/v1/namespaces/n/sets/a/status", Target("g", "n", "sets", "a")),
-        ("/apis/g/v1/namespaces/n", Target("g", "", "namespaces", "n")),
+        ("/apis/g/v1", Target("g", "v1")),
+        ("/apis/g/v1/pools", Target("g", "v1", "", "pools")),
+        ("/apis/g/v1/pools/a/status", Target("g", "v1", "", "pools", "a")),
+        ("/apis/g/v1/namespaces/n/sets", Target("g", "v1", "n", "sets")),
+        ("/apis/g/v1/namespaces/n/sets/a/status", Target("g", "v1", "n", "sets", "a")),
+        ("/apis/g/v1/namespaces/n", Target("g", "v1", "", "namespaces", "n")),
         ("/apis/g/v1/namespaces//sets", None),
         ("/apis/g", None),
         ("/api/v1/secrets", None),

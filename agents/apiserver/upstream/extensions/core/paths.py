@@ -9,6 +9,7 @@ class Target(NamedTuple):
     """``plural`` is "" for discovery, ``namespace`` and ``name`` are "" for all of them."""
 
     group: str
+    version: str
     namespace: str = ""
     plural: str = ""
     name: str = ""
@@ -23,7 +24,7 @@ def target_of(path: str) -> Target | None:
     parts = path.strip("/").split("/")
     if len(parts) < 3 or parts[0] != "apis" or "" in parts:
         return None
-    group, rest = parts[1], parts[3:]
+    _, group, version, *rest = parts
     if len(rest) > 2 and rest[0] == "namespaces":
-        return Target(group, *rest[1:4])
-    return Target(group, "", *rest[:2])
+        return Target(group, version, *rest[1:4])
+    return Target(group, version, "", *rest[:2])
