@@ -18,7 +18,7 @@ from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.host.control.wants import Wants, restart_command, session
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.client.announcements import (
     BGP_PEERS,
     TAKEN,
@@ -67,7 +67,7 @@ BATCH_S: Final = 0.02
 # The wait after a failed update of the Node's annotation.
 RETRY_S: Final = 1.0
 _BY_SERVICE: Final = "service"
-_SELECTORS: Final = {SERVICES: "spec.type=LoadBalancer"}
+_BALANCED: Final = "spec.type=LoadBalancer"
 # These matter only while there is a LoadBalancer Service.
 _FOR_SERVICES: Final = (kinds.POOLS, kinds.BGP_ADVERTISEMENTS, NODES, ENDPOINTSLICES)
 
@@ -270,12 +270,17 @@ class _Run:
 
     def _list(self, resource: Resource) -> Sequence[Object]:
         informer = self._informers.get(resource)
-        return () if informer is None else informer.lister.list()
+        found = () if informer is None else informer.lister.list()
+        return list(filter(_is_balanced, found)) if resource == SERVICES else found
+
+    def _selector(self, resource: Resource) -> str:
+        if resource == NODES:
+            return f"metadata.name={self._node.name}"
+        # The API server of Kubernetes 1.30 cannot select Services by their type.
+        return _BALANCED if resource == SERVICES and not self._client.config.is_upstream else ""
 
     def _watch(self, resource: Resource) -> None:
-        own = f"metadata.name={self._node.name}"
-        selector = own if resource == NODES else _SELECTORS.get(resource, "")
-        informer = self._shared.informer(resource, field_selector=selector)
+        informer = self._shared.informer(resource, field_selector=self._selector(resource))
         self._informers[resource] = informer
         if resource == ENDPOINTSLICES:
             informer.add_index(_BY_SERVICE, lambda piece: (service_key_of(piece),))
@@ -309,7 +314,8 @@ class _Run:
 
     def _slice_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         services = self._informers[SERVICES].lister
-        if any(piece and services.get_by_key(service_key_of(piece)) for piece in (old, new)):
+        owners = (services.get_by_key(service_key_of(piece)) for piece in (old, new) if piece)
+        if any(map(_is_balanced, owners)):
             self._stale.set()
 
     def _update(self) -> None:
@@ -366,3 +372,7 @@ class _Run:
         self._env.log_event("Service announced", f"{key} as {prefixes}")
         message = f'announcing from node "{self._node.name}" with protocol "bgp"'
         self._events.event(service, SERVICES, "Normal", "nodeAssigned", message)
+
+
+def _is_balanced(service: Object | None) -> bool:
+    return bool(dig(service, "spec", "type") == "LoadBalancer")
