@@ -256,7 +256,7 @@ def test_a_users_definitions_replace_add_and_remove_kinds(cluster: Podwire) -> N
     replacement["spec"]["names"]["shortNames"] = ["gns"]
     replacement["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = "Mine."
     apply(cluster, replacement, "--server-side")
-    wait_for("the short name", lambda: "gns" in cluster.kubectl("api-resources").out)
+    wait_for("the short name", lambda: "gns" in cluster.kubectl("api-resources").out, 30)
     assert "kept" in cluster.kubectl("get", "gns").out
 
     added = crds.definition("GlobalNetworkSet")

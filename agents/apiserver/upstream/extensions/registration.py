@@ -118,8 +118,8 @@ class Registration:
         wanted = []
         for group in self._config.storage_roots:
             for version in self._registry.groups().get(group, ()):
-                plurals = (each.plural for each in self._registry.resources(group, version))
-                wanted.append(api_services.api_service(served_here(group, version), plurals))
+                resources = self._registry.resources(group, version)
+                wanted.append(api_services.api_service(served_here(group, version), resources))
         metrics = api_services.redirection(METRICS.name)
         if self._stored(APISERVICES, metrics) is not None:
             # It may be metrics-server's, whose pod cannot measure emulated nodes.

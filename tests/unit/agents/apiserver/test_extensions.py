@@ -82,14 +82,18 @@ def test_an_object_is_as_wanted_despite_defaults(
     assert ownership.contains(found, wanted) is is_contained
 
 
-def test_a_new_api_service_has_its_resources_and_is_not_the_api_servers() -> None:
-    wanted = api_services.api_service(served_here("example.com", "v1"), ["sets", "pools"])
+def test_an_api_service_changes_with_what_discovery_reports() -> None:
+    served, other = served_here("example.com", "v1"), POD._replace(plural="sets")
+    first = api_services.api_service(served, [POD, other])
+    assert api_services.api_service(served, [other, POD]) == first
+    for changed in ([POD], [POD, other._replace(short_names=("s",))]):
+        assert api_services.api_service(served, changed) != first
+
+
+def test_a_new_api_service_is_not_the_api_servers() -> None:
+    wanted = api_services.api_service(served_here("example.com", "v1"))
     created = ownership.without_nulls(ownership.labelled(wanted))
-    assert created["metadata"] == {
-        "name": "v1.example.com",
-        "labels": {BUILT_IN_LABEL: "true"},
-        "annotations": {api_services.RESOURCES_ANNOTATION: "pools,sets"},
-    }
+    assert created["metadata"] == {"name": "v1.example.com", "labels": {BUILT_IN_LABEL: "true"}}
     assert (created["spec"]["group"], created["spec"]["version"]) == ("example.com", "v1")
     assert ownership.contains(created, wanted)
     created["metadata"]["labels"][MANAGED] = "true"

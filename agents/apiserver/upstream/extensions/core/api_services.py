@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import zlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.aggregation.core.groups import MANAGED, Served
+from podwire.emulator.kube.apimachinery.objects import dump_json
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 # With the priorities of metrics-server's manifest.
 METRICS: Final = Served("metrics.k8s.io", "v1beta1", 100, 100)
@@ -18,8 +21,9 @@ SERVICE: Final = "podwire-extensions"
 # No name server resolves it: the egress proxy connects it to the listener, without any node.
 HOST: Final = "extensions.podwire.invalid"
 PORT: Final = 443
-# The real API server reads an aggregated API's resources again when its APIService changes.
-RESOURCES_ANNOTATION: Final = "podwire.dev/resources"
+# The real API server reads an aggregated API's resources when its APIService changes, and otherwise
+# only once a minute.
+RESOURCES_ANNOTATION: Final = "podwire.dev/resources-checksum"
 
 
 def service() -> Object:
@@ -46,11 +50,12 @@ def redirection(name: str) -> Object:
     }
 
 
-def api_service(served: Served, plurals: Iterable[str] = ()) -> Object:
+def api_service(served: Served, resources: Iterable[ResourceType] = ()) -> Object:
     """Return the APIService of a group and version with these resources."""
     obj = redirection(served.name)
-    if listed := ",".join(sorted(plurals)):
-        obj["metadata"]["annotations"] = {RESOURCES_ANNOTATION: listed}
+    if discovered := sorted(map(_discovered, resources)):
+        checksum = zlib.crc32(dump_json(discovered))
+        obj["metadata"]["annotations"] = {RESOURCES_ANNOTATION: f"{checksum:08x}"}
     obj["spec"] |= {
         "group": served.group,
         "version": served.version,
@@ -58,6 +63,13 @@ def api_service(served: Served, plurals: Iterable[str] = ()) -> Object:
         "versionPriority": served.version_priority,
     }
     return obj
+
+
+def _discovered(resource: ResourceType) -> list[str]:
+    """Return the names that discovery reports of a resource."""
+    subresources = (each.name for each in resource.subresources)
+    names = (resource.plural, resource.singular, resource.kind, *resource.short_names)
+    return [*names, *resource.categories, *subresources]
 
 
 def metrics_reader() -> Object:
