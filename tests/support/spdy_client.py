@@ -21,6 +21,9 @@ class SpdyClient:
         self.data: defaultdict[int, bytes] = defaultdict(bytes)
         self.ended: list[int] = []
         self.pings: list[bytes] = []
+        # While it is clear, the server's ``drain`` waits.
+        self.is_reading = asyncio.Event()
+        self.is_reading.set()
 
     def open(self, stream: int, **headers: str) -> bytes:
         block = struct.pack("!I", len(headers))
@@ -64,12 +67,13 @@ def _control(kind: int, payload: bytes) -> bytes:
 class _Writer:
     def __init__(self, client: SpdyClient) -> None:
         self.write = client.receive
+        self._client = client
 
     def is_closing(self) -> bool:
         return False
 
     async def drain(self) -> None:
-        pass
+        await self._client.is_reading.wait()
 
 
 def connection_of(client: SpdyClient) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -83,6 +83,8 @@ def test_a_reused_address_leads_to_its_present_owner() -> None:
     objects = RoutedObjects()
     objects.add_pod("a", "node-0", "10.2.1.5", phase="Succeeded")
     assert cluster_route(objects, "10.2.1.5", 80) == through("node-1", "10.2.1.5", 80)
+    objects.add_pod("b", "node-1", "10.2.1.6", phase="Failed")
+    assert url_route(objects, "10.2.1.6", 80) == through("node-1", "10.2.1.6", 80)
     objects.add_node("node-0", "172.17.4.202", KUBELETS["node-0"], is_ready=False)
     assert cluster_route(objects, "172.17.4.202", 10251) == Route(KUBELETS["node-1"])
 

@@ -67,7 +67,8 @@ def test_the_result_is_a_status_since_version_4_and_text_before() -> None:
 async def test_input_sizes_and_the_end_of_input_arrive_in_order() -> None:
     client, wire, channels = await connected()
     wire.feed_data(client.send(3, b"a") + client.send(7, b"size") + client.ping(9))
-    wire.feed_data(client.send(5, b"not input", end=True) + client.send(3, b"b", end=True))
+    wire.feed_data(client.send(5, b"not input", end=True) + client.send(3, b"b"))
+    wire.feed_data(client.send(3, b"", end=True))
     wire.feed_data(client.reset(7) + client.reset(3))
     wire.feed_eof()
     messages = [await channels.receive() for _ in range(6)]
@@ -83,6 +84,18 @@ async def test_input_stays_in_the_connection_until_the_command_asks_for_it() -> 
     wire.feed_eof()
     assert await channels.receive() == (STDIN, bytes(32 * 1024))
     assert len(await wire.read()) > 95 * len(frame)
+
+
+async def test_a_client_that_does_not_read_stops_the_output_but_not_its_input() -> None:
+    client, wire, channels = await connected()
+    client.is_reading.clear()
+    sending = asyncio.create_task(channels.send(STDOUT, b"output"))
+    wire.feed_data(client.send(3, b"input"))
+    assert await asyncio.wait_for(channels.receive(), 10) == (STDIN, b"input")
+    await asyncio.sleep(0)
+    assert (client.data[5], sending.done()) == (b"output", False)
+    client.is_reading.set()
+    await sending
 
 
 async def test_output_may_exceed_a_frame_and_precedes_the_result() -> None:
