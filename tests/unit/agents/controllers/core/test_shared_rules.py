@@ -253,7 +253,7 @@ def test_ten_unused_revisions_are_kept_by_default() -> None:
     owner = obj(spec={"template": TEMPLATE})
     deletion = Delete(CONTROLLERREVISIONS, "shop", "r2", "uid-r2")
     assert revision_actions(owner, STATEFULSETS, revisions, ["h1"], "h13") == [deletion]
-    assert revision_actions(owner, DAEMONSETS, revisions, ["h1", "h2", "h3"], "h13") == []
+    assert revision_actions(owner, STATEFULSETS, revisions, ["h1", "h2", "h3"], "h13") == []
 
 
 def test_revisions_are_numbered_from_one_and_have_the_labels_of_their_template() -> None:
