@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core import texts
@@ -72,7 +73,12 @@ class PodSandbox:
             return False
         except (ApiError, ApiUnreachableError) as error:
             node.role.log.log(level_of(error), "pod %s: %s", pod.key, error)
-            self._back_off()
+            if isinstance(error, ApiError) and error.status == HTTPStatus.FORBIDDEN:
+                # A real API server's node authorizer learns of a new pod only after the kubelet
+                # may have.  Like the real kubelet, retry its volumes soon.
+                self._record.mount_failed(self._now())
+            else:
+                self._back_off()
             return False
         except (PodwireError, OSError) as error:
             self._back_off()
