@@ -30,6 +30,7 @@ deployment-paused:
   - create: deployment/web
   - {edit: deployment/web, with: {spec.paused: true}}
   - {edit: deployment/web, with: {container.image: "nginx:1.26"}}
+  - {edit: deployment/web, with: {spec.strategy.rollingUpdate.maxSurge: 2}}
   - {scale: deployment/web, with: {spec.replicas: 2}}
   - {edit: deployment/web, with: {spec.paused: null}}
 

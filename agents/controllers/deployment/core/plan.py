@@ -169,10 +169,13 @@ def _is_scaling(view: _View) -> bool:
 def _scale_all(view: _View) -> list[Action]:
     """Apply a changed number of replicas without continuing the rollout (sync.go, scale)."""
     active = [rs for rs in view.all if replicas_of(rs)]
-    latest = active[-1:] if active else [view.all[-1]] if view.all else []
+    if not view.all:
+        return []
     if len(active) <= 1:
-        only = latest[0] if latest else None
-        return [] if only is None else _scale(view, only, view.wanted)
+        only = active[0] if active else view.all[-1]
+        # Another surge alone is not recorded in the annotations.
+        is_scaled = replicas_of(only) == _number(only, DESIRED) == view.wanted
+        return [] if is_scaled else _scale(view, only, view.wanted)
     actions: list[Action] = []
     if view.new is not None and _is_saturated(view):
         for rs in view.old:

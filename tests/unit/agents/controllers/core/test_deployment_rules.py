@@ -231,6 +231,7 @@ def test_a_paused_deployment_scales_its_only_active_or_else_its_latest_set() -> 
     assert sizes(paused, replica_set(7, 0), replica_set(8, 0), replica_set(9, 0)) == {"r9": 6}
     assert sizes(paused, replica_set(8, 0), replica_set(7, 0)) == {"r8": 6}
     assert sizes(deployment(paused=True), replica_set(8, 4)) == {}
+    assert sizes(deployment(paused=True, strategy=RECREATE), replica_set(8, 4)) == {}
 
 
 def test_a_new_size_is_applied_before_the_rollout_continues() -> None:
