@@ -125,7 +125,12 @@ class Normalizer:
             return result | {"enums": _enums(body)}
         if body["kind"] == "Table":
             return result | {"columns": self._columns(body)}
-        return result | self.object(body)
+        obj = self.object(body)
+        if verb != "create":
+            # A slow controller may still write an intermediate status after a pod was replaced.
+            # The status is compared when the namespace has settled.
+            obj.pop("status", None)
+        return result | obj
 
     def _columns(self, table: Object) -> list[str]:
         (row,) = table["rows"]

@@ -33,6 +33,9 @@ PATIENCE_S: Final = 60.0
 MAX_PATIENCES: Final = 4
 # Limits the pods that exist at a time to what two nodes accept.
 CONCURRENT_SCENARIOS: Final = 8
+# These controllers order their dependents by creation time in seconds, and then by generated name.
+# Their steps wait until no tie is possible.
+_ORDERED_BY_AGE: Final = {"Deployment": "ReplicaSet", "DaemonSet": "Pod"}
 # What every namespace gets, and pods need.
 _FIRST_OBJECTS: Final = {"serviceaccount/default": {}, "configmap/kube-root-ca.crt": {}}
 
@@ -116,12 +119,12 @@ class _Side:
                 return ["the watch has not shown the deletion"]
         return []
 
-    def next_second(self) -> float:
-        """Return the time from which a new ReplicaSet is younger than all others."""
+    def next_second(self, dependents: str) -> float:
+        """Return the time from which a new object of a kind is younger than all others."""
         stamps = [
             datetime.datetime.fromisoformat(obj["metadata"]["creationTimestamp"]).timestamp()
             for (kind, _), obj in self.mirror.objects.items()
-            if kind == "ReplicaSet"
+            if kind == dependents
         ]
         return max(stamps, default=0) + 1
 
@@ -166,9 +169,9 @@ class _Run:
                 found = await self._request(step, variant)
                 problems += [f"with {_abridged(variant)}: {line}" for line in found]
             return problems
-        if step.kind.name == "Deployment":
-            # Controllers order ReplicaSets by their creation time in seconds, and then by hash.
-            await asyncio.sleep(max(side.next_second() for side in self._sides) - time.time())
+        if dependents := _ORDERED_BY_AGE.get(step.kind.name):
+            start = max(side.next_second(dependents) for side in self._sides)
+            await asyncio.sleep(start - time.time())
         problems = await self._request(step, None)
         return problems or await self._converge(step.until, self._patience_s + step.patience_s)
 
