@@ -88,6 +88,7 @@ def test_size_limits_count_decoded_bytes(excess: int) -> None:
         ("job", {"spec.managedBy": "queue"}, ["spec.managedBy"]),
         ("job", {"spec.managedBy": "example.com/queue"}, []),
         ("pod", {"pod.resources.limits": {"pods": "1"}}, ["spec.resources.limits[pods]"]),
+        ("pod", {"pod.resources.limits": {"memory": "1Gi", "hugepages-2Mi": "2Mi"}}, []),
         ("pod", {"pod.resources": {}, "pod.os.name": "windows"}, ["spec.resources"]),
         ("pod", {"pod.resources.requests.cpu": "1", "container.resources.requests.cpu": "1"}, []),
         (
