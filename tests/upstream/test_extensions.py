@@ -379,6 +379,12 @@ def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
         apply(cluster, metallb("L2Advertisement", "own", {}))
         until_served_to_client(cluster, here, "172.17.6.")
 
+        cluster.kubectl("delete", "crd/ipaddresspools.metallb.io", "namespace/metallb-system")
+        until_served_to_client(cluster, here, "172.17.7.")
+        wait_for("the restored kind", lambda: not apply(cluster, pool, check=False).code)
+        apply(cluster, metallb("L2Advertisement", "own", {}))
+        until_served_to_client(cluster, here, "172.17.6.")
+
         assert "Metrics API not available" in cluster.kubectl("top", "nodes", check=False).err
         spec = {
             "group": "metrics.k8s.io",

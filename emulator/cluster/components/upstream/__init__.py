@@ -6,7 +6,8 @@ three programs as its children, and supplies what kubeadm and a distribution's a
 
 - ``commands.py`` has the programs' flags, and ``files.py`` the files that those name.
 - ``programs.py`` runs and restarts a program, and writes its log.
-- ``bootstrap.py`` creates the objects that Podwire's nodes and add-ons need.
+- ``bootstrap.py`` creates the objects that Podwire's nodes and add-ons need, and
+  ``restoration.py`` restores the definitions among them.
 - ``extensions.py`` sets up the admission webhook and the aggregated APIs.
 - The servers that the API server calls back are in ``agents/apiserver/upstream``.
 """

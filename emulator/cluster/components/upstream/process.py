@@ -26,6 +26,7 @@ from podwire.emulator.cluster.components.upstream import bootstrap, commands
 from podwire.emulator.cluster.components.upstream.extensions import create_extensions
 from podwire.emulator.cluster.components.upstream.files import egress_sockets, write_files
 from podwire.emulator.cluster.components.upstream.programs import Program
+from podwire.emulator.cluster.components.upstream.restoration import keep_add_on_kinds
 from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.server_programs import find_server_programs
 from podwire.emulator.host.sockets.listener import listen_tcp
@@ -143,9 +144,7 @@ class _ControlPlane:
         for what, write in steps.items():
             await bootstrap.until_done(functools.partial(write, self._client, api), what, log)
         # The start does not wait for this: a user's webhook for namespaces needs running nodes.
-        step = functools.partial(bootstrap.write_metallb_namespace, self._client)
-        creating = bootstrap.until_done(step, "the namespace for MetalLB's objects", log)
-        self._group.create_task(creating, name="upstream.metallb")
+        self._group.create_task(keep_add_on_kinds(self._client, api, log), name="upstream.kinds")
         keeping = bootstrap.keep_endpoints(self._client, api, log)
         self._group.create_task(keeping, name="upstream.endpoints")
 
