@@ -42,6 +42,8 @@ class Kinds:
         self._served = {(r.group, r.kind): r for r in served}
         # Groups whose servers do not answer: what they had is still there.
         self._silent: frozenset[str] = frozenset()
+        # Controllers keep these informers, so they continue while a definition is missing.
+        self._kept: set[Resource] = set()
         self._on_kind: list[Callable[[Resource], None]] = []
         self._on_gone: list[Callable[[Resource], None]] = []
         self.controller = Controller("kinds", self._reconcile, log=log)
@@ -70,6 +72,7 @@ class Kinds:
 
     def objects(self, resource: Resource, field_selector: str = "") -> Informer:
         """Return the informer of an optional kind; call it before any controller ``follow``s."""
+        self._kept.add(resource)
         return self._informers.informer(resource, field_selector=field_selector)
 
     def follow(
@@ -77,7 +80,7 @@ class Kinds:
     ) -> None:
         """Call ``on_kind`` for every kind, now and later, and ``on_gone`` for removed ones.
 
-        Informers of a kind that is gone end.
+        Informers of a kind that is gone end, except for those of ``objects``.
         """
         self._on_kind.append(on_kind)
         self._on_gone.append(on_gone)
@@ -92,7 +95,8 @@ class Kinds:
         self._served = found
         for key, resource in known.items():
             if found.get(key) != resource:
-                self._informers.drop(resource)
+                if resource not in self._kept:
+                    self._informers.drop(resource)
                 for notify in self._on_gone:
                     notify(resource)
         for key, resource in found.items():

@@ -100,6 +100,11 @@ def test_a_new_api_service_is_not_the_api_servers() -> None:
     assert not ownership.contains(created, wanted)
 
 
+def test_labelling_keeps_other_labels() -> None:
+    labels = ownership.labelled({"metadata": {"labels": {"a": "b"}}})["metadata"]["labels"]
+    assert labels == {"a": "b", BUILT_IN_LABEL: "true"}
+
+
 def test_the_spec_is_released_once_and_other_managers_stay() -> None:
     theirs = {"manager": "helm", "fieldsV1": {"f:spec": {}}}
     ours = {"manager": ownership.MANAGER, "fieldsV1": {"f:spec": {}}}
