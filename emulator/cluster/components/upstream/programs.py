@@ -46,10 +46,11 @@ _LEVELS: Final = {
 
 
 def parse_line(line: str) -> tuple[int, str]:
-    """Return the level and the text of a line; one without klog's header is an error."""
+    """Return the level and the text of a line; fatal errors have no header."""
     header = _KLOG_HEADER.match(line)
     if header is None:
-        return logging.ERROR, line
+        # A slow request's trace continues on further lines, and so does an indented value.
+        return logging.INFO if line.startswith(("Trace[", "\t", " ")) else logging.ERROR, line
     return _LEVELS[header[1]], line[header.end() :]
 
 

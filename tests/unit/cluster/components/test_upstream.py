@@ -75,6 +75,7 @@ def test_the_files_of_an_external_etcd_are_passed_on() -> None:
     [
         ("I1230 14:34:12.092001    4711 a.go:5] Serving", logging.INFO, "a.go:5] Serving"),
         ("W0102 03:04:05.000001 1234567 b.go:6] 100% full", logging.WARNING, "b.go:6] 100% full"),
+        ("Trace[7]: [612ms] END", logging.INFO, "Trace[7]: [612ms] END"),
         ("Error: unknown flag: --x", logging.ERROR, "Error: unknown flag: --x"),
     ],
 )
