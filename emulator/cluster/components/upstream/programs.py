@@ -32,9 +32,9 @@ STABLE_AFTER_S: Final = 30.0
 MAX_LINE_BYTES: Final = 64 * 1024
 # How much of a program's last line an error quotes.
 MAX_QUOTED_CHARS: Final = 300
-# The variables that tune Go's runtime.  All others are withheld: a proxy or KUBECONFIG of the
-# user's shell would send the programs elsewhere.
-_PASSED_VARIABLES: Final = ("GOGC", "GOMAXPROCS", "GOMEMLIMIT", "TZ", "ZONEINFO")
+# All other variables are withheld: a proxy or KUBECONFIG of the user's shell would send the
+# programs elsewhere, and a GOMEMLIMIT that is meant for kubectl would slow them down.
+_PASSED_VARIABLES: Final = ("GOMAXPROCS", "TZ", "ZONEINFO")
 # klog's header: the level, date, time and thread.  The source position stays in the text.
 _KLOG_HEADER: Final = re.compile(r"([IWEF])\d{4} [\d:.]+ +\d+ ")
 _LEVELS: Final = {
