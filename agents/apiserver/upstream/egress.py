@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import os
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.proxy.routes import is_on_loopback
@@ -23,6 +22,7 @@ from podwire.agents.apiserver.upstream.egress_routes import (
     parse_connect,
     url_route,
 )
+from podwire.emulator.base import linux
 from podwire.emulator.base.http_head import END_OF_HEAD, encode_head, split_message
 from podwire.emulator.host.sockets.listener import UNIX_BACKLOG, UnixListener
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, unavailable
@@ -202,6 +202,6 @@ def _describe(route: Route) -> str:
 
 
 def _cause(error: OSError | UnicodeError) -> str:
-    if isinstance(error, ConnectionError) and error.errno:
-        return os.strerror(error.errno).lower()  # asyncio's own text names no cause
+    if isinstance(error, ConnectionError) and (number := linux.errno_of(error)):
+        return linux.strerror(number).lower()  # asyncio's own text names no cause
     return str(error) or type(error).__name__
