@@ -76,7 +76,7 @@ class Cluster:
                 rs = self.sets[action.name]
                 rs["metadata"]["annotations"] |= action.body["metadata"].get("annotations", {})
                 rs["spec"] |= action.body.get("spec", {})
-            elif isinstance(action, Patch) and action.subresource == "status":
+            elif isinstance(action, Patch) and "status" in action.body:
                 self.deployment["status"] = action.body["status"]
             elif isinstance(action, Patch):
                 self.deployment["metadata"]["annotations"] = action.body["metadata"]["annotations"]
