@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
+from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of, servers_of_api
 from podwire.emulator.cluster.client.topology import with_all_faults
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.daemons import dns_reviews
@@ -77,6 +77,14 @@ def why_down(component: ComponentStatus) -> str:
     if fault := component.get("fault"):
         return component.get("lost") or ProcessFault(fault, component["name"]).with_remedy()
     return component.get("lost", "")
+
+
+def why_api_is_down(status: ClusterStatus) -> str:
+    """Return why the API server is known not to respond to a read, or ""."""
+    for name in servers_of_api(status):
+        if why := why_down(status[name]):
+            return why
+    return ""
 
 
 async def gather(
@@ -205,7 +213,7 @@ def versions_of(status: ClusterStatus) -> tuple[int, ...]:
 async def _read_api(api: RestClient, status: ClusterStatus, timeout_s: float) -> _ApiState:
     """Read the API's objects, or find out why that is not possible."""
     # An API server that hangs would delay the result by a minute.
-    if why := why_down(status["controlplane"]):
+    if why := why_api_is_down(status):
         return _ApiState({}, error=why)
     own_resources = _own_resources(status)
     try:

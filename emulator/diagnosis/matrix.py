@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.exchanges import result_of
 from podwire.emulator.diagnosis.core.families import objects_in, only
 from podwire.emulator.diagnosis.core.matrix import Column, Matrix, columns, is_running, verdict
-from podwire.emulator.diagnosis.gather import versions_of, why_down
+from podwire.emulator.diagnosis.gather import versions_of, why_api_is_down
 from podwire.emulator.diagnosis.targets import Targets
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -115,7 +115,7 @@ def _machine_axes(status: ClusterStatus, version: int) -> _Axes:
 
 async def _pod_axes(api: RestClient, status: ClusterStatus, namespace: str, version: int) -> _Axes:
     """Return the axes for probes from the running pods of a namespace to its Services and pods."""
-    if why := why_down(status["controlplane"]):
+    if why := why_api_is_down(status):
         raise PodwireError(f"only nodes can be traced: {why}")
     kinds = SERVICES, ENDPOINTSLICES, PODS
     lists = await asyncio.gather(*(api.list(kind, namespace) for kind in kinds))

@@ -28,7 +28,7 @@ from podwire.emulator.diagnosis.core.services.addresses import is_unused
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects, unanswered_path
 from podwire.emulator.diagnosis.daemons import with_dns_reviews, with_reasons
-from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
+from podwire.emulator.diagnosis.gather import gather, versions_of, why_api_is_down, why_down
 from podwire.emulator.diagnosis.lasting_findings import underlying
 from podwire.emulator.diagnosis.prober import Options, Prober
 from podwire.emulator.diagnosis.sender import Sender
@@ -79,7 +79,7 @@ async def trace(
     Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
     """
     # An API server that hangs would delay the trace by a minute.
-    why_no_api = why_down(status["controlplane"])
+    why_no_api = why_api_is_down(status)
     lookup_api = cast("RestClient", _NoApi()) if why_no_api else api
     targets = Targets(lookup_api, status, namespace, version)
     try:

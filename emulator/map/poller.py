@@ -19,7 +19,7 @@ from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes, outcomes
 from podwire.emulator.diagnosis.daemons import dns_reviews
-from podwire.emulator.diagnosis.gather import evidence_of, why_down
+from podwire.emulator.diagnosis.gather import evidence_of, why_api_is_down, why_down
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.frame import Observation
@@ -199,7 +199,7 @@ class Poller:
         timeout_s = pace.response_timeout_s(len(self._machines), len(responses))
         if is_first:
             timeout_s += FIRST_POLL_EXTRA_S
-            if not why_down(status["controlplane"]):
+            if not why_api_is_down(status):
                 responses.append(self._objects.has_result)
         else:
             self._responses_cost_s = pace.responses_s(len(self._machines), len(responses))
@@ -272,7 +272,7 @@ class Poller:
             if state := why_down(component) or self._state_of(component):
                 states[component["name"]] = state
         api_error = self._objects.error(self._response_limit_s(status["controlplane"]))
-        api_error = why_down(status["controlplane"]) or api_error
+        api_error = why_api_is_down(status) or api_error
         evidence = evidence_of(
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
         )

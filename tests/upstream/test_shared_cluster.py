@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire import Cluster
+from podwire import Cluster, PodwireError
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
@@ -92,6 +92,13 @@ async def test_faults_and_policies_block_an_operators_webhooks(
     shared: Cluster, tmp_path: Path
 ) -> None:
     await extending.check_operator(shared, await new_namespace(shared, "operator"), tmp_path)
+
+
+async def test_without_etcd_a_trace_does_not_wait_for_the_api_server(shared: Cluster) -> None:
+    async with shared.hang("etcd"), asyncio.timeout(20):
+        assert (await shared.trace("node-0", "node-1")).delivered
+        with pytest.raises(PodwireError, match="etcd"):
+            await shared.trace("node-0", "service/kubernetes:443")
 
 
 async def test_a_hang_stops_the_api_server_but_not_the_packets(shared: Cluster) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 from podwire.emulator.base.commands import (
     CLUSTER_VARIABLE,
@@ -140,12 +140,21 @@ def supervisor_of(status: ClusterStatus) -> SupervisorClient:
     return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
 
 
+def servers_of_api(
+    status: ClusterStatus, *, writes: bool = False
+) -> tuple[Literal["controlplane", "etcd"], ...]:
+    """Return the servers that a request needs; only the built-in API server reads without etcd."""
+    if writes or status["controlplane"].get("kind") == "real":
+        return ("controlplane", "etcd")
+    return ("controlplane",)
+
+
 def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
     """Raise PodwireError if it is at fault: a request would wait for a minute.
 
-    What is only read comes without etcd, too.
+    See ``servers_of_api`` for ``writes``.
     """
-    for name in ("controlplane", "etcd") if writes else ("controlplane",):
+    for name in servers_of_api(status, writes=writes):
         if lost := status[name].get("lost"):
             raise PodwireError(f"the API server is unavailable: {lost}")
         if fault := status[name].get("fault"):
