@@ -35,7 +35,10 @@ WARNED: Final = (
 )
 GATED: Final = (
     "The built-in API server drops these fields with a warning, because their feature gates are "
-    "off in Kubernetes 1.34. If a real API server keeps one, the table above applies."
+    "off in Kubernetes 1.34. A real API server drops them without a warning; if it keeps one, the "
+    "table above applies. Kubernetes 1.34 also drops `image` volumes, `clusterTrustBundle` and a "
+    "container's own `restartPolicy`. The built-in API server stores the first two with a warning, "
+    "and rejects the third, except for a sidecar's `Always`."
 )
 
 

@@ -15,6 +15,7 @@ RESOURCES: Final[dict[str, tuple[str, ...]]] = {
         "endpoints",
         "namespaces",
         "nodes",
+        "persistentvolumeclaims",
         "pods",
         "replicationcontrollers",
         "services",

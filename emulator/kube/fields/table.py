@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.fields import pods, policies, services, workloads
+from podwire.emulator.kube.fields import pods, policies, services, volumes, workloads
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.fields.entries import Fields
@@ -18,6 +18,7 @@ TABLE: Final[dict[tuple[str, str], Fields]] = {
     ("apps", "DaemonSet"): workloads.DAEMON_SET,
     ("batch", "Job"): workloads.JOB,
     ("batch", "CronJob"): workloads.CRON_JOB,
+    ("", "PersistentVolumeClaim"): volumes.CLAIM,
     ("", "Service"): services.SERVICE,
     ("", "Endpoints"): services.ENDPOINTS,
     ("discovery.k8s.io", "EndpointSlice"): services.ENDPOINT_SLICE,

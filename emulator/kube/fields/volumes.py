@@ -1,15 +1,16 @@
-"""The entries of a pod's volumes, and of the templates of claims."""
+"""The entries of a pod's volumes, and of claims and their templates."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.kube.fields.common import LABEL_SELECTOR, template_metadata
+from podwire.emulator.kube.fields.common import LABEL_SELECTOR, OBJECT, template_metadata
 from podwire.emulator.kube.fields.containers import FIELD_REFERENCE, RESOURCE_REFERENCE
 from podwire.emulator.kube.fields.entries import (
     Harmless,
     Implemented,
     NotEmulated,
+    Unreported,
     each_of,
     used_by,
 )
@@ -17,6 +18,7 @@ from podwire.emulator.kube.fields.entries import (
 _VOLUMES: Final = "agents.kubelet.core.volumes"
 _MATCHING: Final = "emulator.kube.client.volume_matching"
 _CLAIMS: Final = "emulator.kube.client.podclaims"
+_BINDER: Final = "agents.controllers.persistentvolume"
 _EPHEMERAL: Final = "agents.controllers.ephemeralvolume"
 
 _STORAGE: Final = {
@@ -26,11 +28,20 @@ _STORAGE: Final = {
 CLAIM_SPEC: Final = {
     **used_by(_MATCHING, "accessModes storageClassName"),
     **used_by(_MATCHING, resources=_STORAGE, selector=LABEL_SELECTOR),
-    **used_by("agents.controllers.persistentvolume", "volumeName"),
+    **used_by(_BINDER, "volumeName"),
     "volumeMode": Implemented(_MATCHING, gap=NotEmulated("volumes are directories", ("Block",))),
     **each_of("dataSource dataSourceRef", NotEmulated("a new volume is empty")),
     "volumeAttributesClassName": NotEmulated("volumes have no attributes"),
 }
+_CLAIM_STATUS: Final = {
+    **used_by(_BINDER, "accessModes capacity phase"),
+    **each_of(
+        "allocatedResources allocatedResourceStatuses conditions currentVolumeAttributesClassName "
+        "modifyVolumeStatus",
+        Unreported(),
+    ),
+}
+CLAIM: Final = OBJECT | used_by(_BINDER, spec=CLAIM_SPEC, status=_CLAIM_STATUS)
 _CLAIM_TEMPLATE: Final = used_by(
     _EPHEMERAL, metadata=template_metadata(_EPHEMERAL, "annotations labels"), spec=CLAIM_SPEC
 )

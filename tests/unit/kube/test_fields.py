@@ -28,6 +28,7 @@ Schema = dict[str, Any]
 KINDS = """
     Pod Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Service
     EndpointSlice Endpoints Ingress IngressClass NetworkPolicy PodDisruptionBudget
+    PersistentVolumeClaim
 """.split()  # noqa: SIM905
 # The conversion of cluster-wide policies tells these apart by their content, not by their names.
 READ_BY_CONTENT = {"destinationNamedPort", "namedPort", "portNumber", "portRange"}
