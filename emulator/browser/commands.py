@@ -207,7 +207,7 @@ async def _relay(machines: Simulated, ctx: ShellContext, argv: Sequence[str]) ->
         )
     known = {each["name"]: each for each in machines_of(status)}
     if name not in known:
-        raise unknown_node(status, name, "; for a pod, use 'kubectl exec'")
+        raise unknown_node(status, name, "; for a pod, use pod/NAME")
     await check_node(known[name], machines.transport)
     async with machines.connect(name) as client:
         return await Relay(ctx).run(client, command, style=args.style)

@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    path = await node_socket(args, args.node, hint="; for a pod, use 'kubectl exec'")
+    path = await node_socket(args, args.node, hint="; for a pod, use pod/NAME")
     async with NodeClient(path) as client:
         return await run_on_node(client, args.argv, args.style, stdin=args.stdin)
 

@@ -61,7 +61,7 @@ def run(args: argparse.Namespace) -> int:
             raise UsageError("--style applies only to nodes, clients and routers")
         has_terminal = sys.stdin is not None and sys.stdin.isatty()
         return run_kubectl(args, args.node, "exec", "-it" if has_terminal else "-i", "--", "sh")
-    path = run_async(node_socket(args, args.node, hint="; for a pod, use 'kubectl exec -it'"))
+    path = run_async(node_socket(args, args.node, hint="; for a pod, use pod/NAME"))
     # sys.stdin is None if it was closed.
     if sys.stdin is None or not sys.stdin.isatty():
         return run_async(_script(path, args.style))
