@@ -127,6 +127,10 @@ def test_an_untested_version_gets_one_warning_and_an_old_one_is_rejected(podwire
     assert (code, "is too old" in output) == (2, True)
     code, output = podwire("up", "--kubernetes", install(tmp_path / "new", "1.35.0"))
     assert (code, output.count("warning: Kubernetes 1.35.0 is untested")) == (0, 1)
+
+
+def test_doctor_warns_about_the_untested_version_of_a_stored_cluster(podwire, tmp_path):
+    store(tmp_path, install(tmp_path / "new", "1.35.0"), "1.35.0")
     code, output = podwire("doctor")
     assert (code, output.count("is untested")) == (0, 1)
 
