@@ -171,13 +171,16 @@ class Exercise:
         return None
 
     async def _round(self, probes: Probes) -> list[Result]:
-        """Run the checks, those with fresh pods last: a broken cluster may not start any."""
+        """Return the results in the order of the goals, without those that were not tested.
+
+        The checks with fresh pods run only if all others pass: a broken cluster may not start any.
+        """
         checks, run = self.lesson.checks, self._result
         last = [each for each in checks if each.probe or isinstance(each.backend, FreshPod)]
         results = await asyncio.gather(*(run(each, probes) for each in checks if each not in last))
         if not unmet(results):
             results += await asyncio.gather(*(run(each, probes) for each in last))
-        return results
+        return sorted(results, key=lambda result: checks.index(result.check))
 
     async def _result(self, check: Check, probes: Probes) -> Result:
         try:

@@ -65,15 +65,18 @@ def introduction(lesson: Lesson, cluster: str) -> str:
 
 
 def outcome(results: Sequence[Result], lesson: Lesson) -> str:
-    """One line for each goal, and the symptom of each that is not met."""
-    lines = [
-        f"FAIL  {each.check.goal}\n      {each.problem}"
-        if each.problem
-        else f"ok    {each.check.goal}"
-        for each in results
-    ]
+    """One line for each goal, in the lesson's order, and the symptom of each that is not met."""
+    problems = {each.check.command.where: each.problem for each in results}
+    lines = []
+    for check in lesson.checks:
+        if (problem := problems.get(check.command.where)) is None:
+            lines.append(f"wait  {check.goal}")
+        else:
+            lines.append(
+                f"FAIL  {check.goal}\n      {problem}" if problem else f"ok    {check.goal}"
+            )
     if len(results) < len(lesson.checks):
-        lines.append("The goals with new pods are tested when these are met.")
+        lines.append("The waiting goals need new pods, and are tested when the others are met.")
     return "\n".join(lines)
 
 

@@ -12,7 +12,7 @@ from podwire.agents.controllers.namespace.loop import RECHECK_S
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
-from podwire.emulator.learn import catalog, verification
+from podwire.emulator.learn import catalog, text, verification
 from podwire.emulator.learn.exercise import describe
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
@@ -90,6 +90,26 @@ def test_fresh_pods_differ_each_time_and_are_removed_whenever_a_check_is_cancell
     checks = yaml.safe_load(EXAMPLE)["checks"]
     checks[1]["backend"] |= {"namespace": "$FRESH", "like": "web"}
     on_broken_cluster(example_with(checks=checks), scenario)
+
+
+def test_goals_are_listed_in_their_order_whether_or_not_they_were_tested() -> None:
+    checks = [
+        {"goal": "First.", "node": "node-0", "run": "test -e /tmp/flag"},
+        {"goal": "Second.", "probe": {}, "run": "true"},
+        {"goal": "Third.", "node": "node-0", "run": "true"},
+    ]
+    create, remove = ({"node": "node-0", "run": f"{each} /tmp/flag"} for each in ("touch", "rm"))
+
+    async def scenario(exercise: Exercise) -> None:
+        lines = text.outcome(await exercise.check(), exercise.lesson).splitlines()
+        assert [lines[0], *lines[2:4]] == ["FAIL  First.", "wait  Second.", "ok    Third."]
+        await perform(exercise, create)
+        results = await exercise.check()
+        assert [each.check.goal for each in results] == ["First.", "Second.", "Third."]
+        assert text.outcome(results, exercise.lesson) == "ok    First.\nok    Second.\nok    Third."
+
+    source = example_with(cluster={"nodes": 2}, setup=[create], fault=[remove], checks=checks)
+    on_broken_cluster(source, scenario)
 
 
 def test_a_request_that_must_fail_has_to_be_sent_and_blocked() -> None:

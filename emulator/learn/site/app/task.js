@@ -35,12 +35,13 @@ function reveal(element) {
   element.closest(".task-text").scrollTo({ top: element.offsetTop - 12 });
 }
 
-/** Returns a check's report, in which each goal's line starts with "ok" or "FAIL". */
+const MARKS = { ok: "✓", FAIL: "✕", wait: "…" };
+
+/** Returns a check's report, in which each goal's line starts with "ok", "FAIL" or "wait". */
 function report(text) {
   const row = (line) => {
-    const [, status, rest = line] = line.match(/^(ok|FAIL) +(.*)/) ?? [];
-    const mark =
-      status && h("span", { role: "img", "aria-label": status }, status === "ok" ? "✓" : "✕");
+    const [, status, rest = line] = line.match(/^(ok|FAIL|wait) +(.*)/) ?? [];
+    const mark = status && h("span", { role: "img", "aria-label": status }, MARKS[status]);
     return h(
       "p",
       { "data-status": status ?? (line.startsWith(" ") && "detail") },
