@@ -15,7 +15,8 @@ from podwire.emulator.browser.map_requests import MapRequests
 from podwire.emulator.browser.terminal import Terminal
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.learn import text
-from podwire.emulator.learn.exercise import Exercise, unmet
+from podwire.emulator.learn.attempt import Attempt
+from podwire.emulator.learn.exercise import Exercise
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.backends.virtual import Simulated
@@ -49,8 +50,7 @@ class Workspace:
         self._send, self._start = send, start
         self._world = World(pacer.loop, seed=0)
         self._ready, self._ready_at = asyncio.Event(), 0.0
-        self._exercise: Exercise | None = None
-        self._objects: dict[str, str] = {}
+        self._attempt: Attempt | None = None
         self._tasks: dict[object, asyncio.Task[None]] = {}
         self._edited: asyncio.Future[str | None] | None = None
         self._main = pacer.loop.create_task(self._run(), name="workspace")
@@ -100,9 +100,8 @@ class Workspace:
         stack.push_async_callback(machines.stop)
         api = await stack.enter_async_context(machines.client())
         if lesson:
-            self._exercise = Exercise(lesson, machines, api, random.Random())
-            await self._exercise.prepare(report)
-            self._objects = await self._exercise.inventory()
+            self._attempt = Attempt(Exercise(lesson, machines, api, random.Random()))
+            await self._attempt.prepare(report)
         else:
             nodes = machines.nodes
             greeting = GREETING.format(nodes=nodes, count=len(nodes), network=start["network"])
@@ -163,17 +162,13 @@ class Workspace:
 
     async def _check(self) -> None:
         try:
-            if self._exercise is None:
+            if self._attempt is None:
                 raise UsageError("the playground has no checks; choose a lesson")
             with self._fast_forward():
-                results, lost = await self._exercise.review(self._objects)
+                fields = await self._attempt.check()
         except Exception as error:
             return self._send("checked", solved=False, text=_describe(error))
-        lines = [text.outcome(results, self._exercise.lesson)]
-        lines += (
-            [f"Deleted or replaced: {lost}. To start over, restart the lesson."] if lost else []
-        )
-        return self._send("checked", solved=not unmet(results), text="\n".join(lines))
+        return self._send("checked", **fields)
 
     async def _skip(self) -> None:
         with self._fast_forward():

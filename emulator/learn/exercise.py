@@ -81,6 +81,10 @@ class Exercise:
         self._rng = rng
         self._api = api
 
+    def with_checks(self, checks: tuple[Check, ...]) -> Exercise:
+        """Return an exercise on the same cluster that has the checks of a walk-through's step."""
+        return Exercise(replace(self.lesson, checks=checks), self._machines, self._api, self._rng)
+
     async def prepare(self, report: Callable[[str], None] = lambda _: None) -> None:
         """Build the working cluster, then break it; raises PodwireError if either fails."""
         report("Deploying the workloads")

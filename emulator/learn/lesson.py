@@ -36,6 +36,16 @@ FRESH_NAMESPACE: Final = "$FRESH"
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _POD: Final = re.compile(r"([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*")
 _COMMAND_FIELDS: Final = ("kubectl", "node", "pod", "run")
+# The fields that a walk-through lacks, and what it has instead.
+_REPAIR_FIELDS: Final = {
+    "question": "put the task into a step's text",
+    "look": "put the commands into a step's text",
+    "fault": "move its items to setup, or let a step break the cluster",
+    "checks": "move them into a step",
+    "hints": "move them into a step",
+    "solution": "move it into a step",
+    "shortcuts": "remove the field",
+}
 
 
 @dataclass(frozen=True)
@@ -101,6 +111,20 @@ class Check:
 
 
 @dataclass(frozen=True)
+class GuidedStep:
+    """One step of a walk-through."""
+
+    where: str
+    title: str
+    text: str
+    # A step that only observes has none.
+    checks: tuple[Check, ...]
+    hints: tuple[str, ...]
+    # If empty, the solution is the shell commands in the text.
+    solution: tuple[Step, ...]
+
+
+@dataclass(frozen=True)
 class Lesson:
     """The contents of a lesson file."""
 
@@ -122,6 +146,9 @@ class Lesson:
     explanation: str
     # Where its manifests lose a value; each begins with the step.
     warnings: tuple[str, ...] = ()
+    # Only a walk-through has steps; its question, look, fault, checks, hints, solution and
+    # shortcuts are empty.
+    steps: tuple[GuidedStep, ...] = ()
 
 
 def parse(text: str, file: str) -> Lesson:
@@ -146,7 +173,11 @@ def parse_and_warn(text: str, file: str) -> Lesson:
 def _lesson(document: dict[Any, Any]) -> Lesson:
     texts = ("title", "scenario", "concept", "question", "look", "explanation")
     lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts")
-    top = _fields(document, TOP, (*texts, "cluster", "settle", *lists))
+    top = _fields(document, TOP, (*texts, "cluster", "settle", *lists, "steps"))
+    is_guided = "steps" in top
+    for name, advice in _REPAIR_FIELDS.items():
+        if is_guided and name in top:
+            raise UsageError(f"{name}: a walk-through, which has steps, has no {name}; {advice}")
     cluster, spec = _cluster(top.get("cluster", {}))
     settle_s = top.seconds("settle", DEFAULT_SETTLE_S, 0)
     if settle_s > MAX_SETTLE_S:
@@ -156,7 +187,9 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
     manifests = Collector(warnings.append)
 
     def items(name: str, read: Callable[[object, str], T], optional: bool = False) -> tuple[T, ...]:
-        return () if optional and name not in top else _list(top.get(name, None), name, read)
+        if name not in top and (optional or (is_guided and name in _REPAIR_FIELDS)):
+            return ()
+        return _list(top.get(name, None), name, read)
 
     def step(value: object, where: str) -> Step:
         return _step(value, where, spec, manifests)
@@ -165,7 +198,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         title=" ".join(_required(top, "title").split()),
         scenario=_required(top, "scenario"),
         concept=_optional(top, "concept"),
-        question=_required(top, "question"),
+        question="" if is_guided else _required(top, "question"),
         look=_optional(top, "look"),
         cluster=cluster,
         setup=items("setup", step, optional=True),
@@ -176,7 +209,26 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         solution=items("solution", step),
         shortcuts=items("shortcuts", lambda value, where: _list(value, where, step), optional=True),
         explanation=_required(top, "explanation"),
+        steps=items("steps", lambda value, where: _guided(value, where, spec, step), optional=True),
         warnings=tuple(warnings),
+    )
+
+
+def _guided(
+    value: object, where: str, spec: ClusterSpec, read_step: Callable[[object, str], Step]
+) -> GuidedStep:
+    fields = _fields(value, where, ("title", "text", "checks", "hints", "solution"))
+
+    def items(name: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
+        return _list(fields.get(name, None), fields.path(name), read) if name in fields else ()
+
+    return GuidedStep(
+        where,
+        " ".join(_required(fields, "title").split()),
+        _required(fields, "text"),
+        items("checks", lambda value, where: _check(value, where, spec)),
+        items("hints", _text),
+        items("solution", read_step),
     )
 
 
