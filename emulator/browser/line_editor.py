@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from dataclasses import dataclass
 from typing import Final
 
 MAX_HISTORY: Final = 500  # as in bash
@@ -41,6 +42,15 @@ def position_after(text: str, column: int, columns: int) -> tuple[int, int]:
     return (row + 1, 0) if column >= columns else (row, column)
 
 
+@dataclass
+class _Search:
+    """A reverse incremental search; ``origin`` is the line, cursor and age that it began with."""
+
+    origin: tuple[str, int, int]
+    query: str = ""
+    has_failed: bool = False
+
+
 class LineEditor:
     """The line after a prompt, and the history.  Methods return what to write to the terminal."""
 
@@ -54,11 +64,31 @@ class LineEditor:
         # How far back in the history the line is, and the line that was being typed before.
         self._age, self._draft = 0, ""
         self._killed = ""
+        self._search: _Search | None = None
+        self._last_query = ""
+
+    @property
+    def before_cursor(self) -> str:
+        """The part of the line that completion sees."""
+        return self.line[: self._cursor]
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether nothing is drawn; a search is drawn also while ``line`` is empty."""
+        return not self.line and self._search is None
 
     def press(self, key: str) -> str:
         """Apply a match of ``KEY``; keys without an action do nothing."""
+        key = _ALIASES.get(key, key)
+        if self._search is not None:
+            if self._press_in_search(self._search, key):
+                return self.hide() + self.show()
+            return self._end_search() + self.press(key)
         line, cursor = self.line, self._cursor
-        match key := _ALIASES.get(key, key):
+        match key:
+            case "\22":  # Ctrl-R
+                self._search = _Search((line, cursor, self._age))
+                return self.hide() + self.show()
             case "\1" | "\5" | "\2" | "\6" | "\x1bb" | "\x1bf":
                 self._cursor = self._target(key)
             case "\b" | "\4":
@@ -67,20 +97,34 @@ class LineEditor:
                 self._killed = self._remove(self._target(key)) or self._killed
             case "\20" | "\16":
                 self._recall(self._age + (1 if key == "\20" else -1))
-            case _ if key == "\31" or unicodedata.category(key[0]) != "Cc" or key[0] == "\t":
-                text = self._killed if key == "\31" else key  # Ctrl-Y
-                if len(line) + len(text) > MAX_LINE_CHARS:
-                    raise OverflowError(f"a line has at most {MAX_LINE_CHARS} characters")
-                self.line, self._cursor = line[:cursor] + text + line[cursor:], cursor + len(text)
-                if cursor == len(line):
-                    return self._draw_from(cursor)
+            case "\31":  # Ctrl-Y
+                return self.insert(self._killed)
+            case _ if _is_text(key):
+                return self.insert(key)
         return "" if (line, cursor) == (self.line, self._cursor) else self.hide() + self.show()
+
+    def insert(self, text: str) -> str:
+        """Insert printable text at the cursor; raises OverflowError if the line gets too long."""
+        line, cursor = self.line, self._cursor
+        _check_length(len(line) + len(text))
+        drawing = self._end_search()
+        if not text:
+            return drawing
+        self.line, self._cursor = line[:cursor] + text + line[cursor:], cursor + len(text)
+        if cursor == len(line):
+            return drawing + self._draw_from(cursor)
+        return drawing + self.hide() + self.show()
+
+    def remember(self, line: str) -> None:
+        """Add a line to the history, unless it is blank or repeats the last one."""
+        if line.strip() and [line] != self._history[-1:]:
+            self._history = [*self._history[1 - MAX_HISTORY :], line]
 
     def show(self, column: int | None = None) -> str:
         """Draw the line at the terminal's cursor, which is in ``column`` if that has changed."""
         if column is not None:
             self._first_column = column
-        return self._draw_from(0) if self.line else ""
+        return "" if self.is_blank else self._draw_from(0)
 
     def hide(self) -> str:
         """Erase the line, and leave the terminal's cursor at its beginning."""
@@ -90,10 +134,50 @@ class LineEditor:
     def finish(self, *, remember: bool) -> str:
         """Move the terminal's cursor behind the line, and begin an empty one."""
         drawing = self.press("\5")
-        if remember and self.line.strip() and [self.line] != self._history[-1:]:
-            self._history = [*self._history[1 - MAX_HISTORY :], self.line]
+        if remember:
+            self.remember(self.line)
         self.line, self._cursor, self._row, self._age = "", 0, 0, 0
         return drawing
+
+    def _press_in_search(self, search: _Search, key: str) -> bool:
+        """Apply a key to the search; returns False for a key that accepts the match."""
+        if key == "\7":  # Ctrl-G
+            self._search = None
+            self.line, self._cursor, self._age = search.origin
+        elif key == "\22" and search.query:
+            self._find(search, self._cursor - 1)
+        elif key in ("\22", "\b") or _is_text(key):
+            query = {"\22": self._last_query, "\b": search.query[:-1]}.get(key, search.query + key)
+            _check_length(len(query))
+            search.query = query
+            self._find(search, self._cursor)
+        else:
+            return False
+        return True
+
+    def _find(self, search: _Search, last_start: int) -> None:
+        """Go to the last match that begins by this index of the line, or to an older line."""
+        query = search.query
+        search.has_failed = False
+        if not query:
+            return
+        if last_start >= 0 and (index := self.line.rfind(query, 0, last_start + len(query))) >= 0:
+            self._cursor = index
+            return
+        for age in range(self._age + 1, len(self._history) + 1):
+            older = self._history[-age]
+            if older != self.line and query in older:
+                self._recall(age)
+                self._cursor = older.rfind(query)
+                return
+        search.has_failed = True
+
+    def _end_search(self) -> str:
+        """Accept the match, if a search is in progress."""
+        if self._search is None:
+            return ""
+        self._last_query, self._search = self._search.query or self._last_query, None
+        return self.hide() + self.show()
 
     def _target(self, key: str) -> int:
         """Return the index that a key moves to or deletes to."""
@@ -122,12 +206,24 @@ class LineEditor:
             self._cursor = len(self.line)
 
     def _draw_from(self, start: int) -> str:
-        shown = self.line.replace("\t", " ")
+        label = ""
+        if (search := self._search) is not None:
+            label = f"({'failed ' * search.has_failed}reverse-i-search)`{search.query}': "
+        shown, cursor = (label + self.line).replace("\t", " "), len(label) + self._cursor
         last_row, last_column = position_after(shown, self._first_column, self.columns)
-        self._row, column = position_after(shown[: self._cursor], self._first_column, self.columns)
+        self._row, column = position_after(shown[:cursor], self._first_column, self.columns)
         # A terminal wraps only at the next character.
         drawing = shown[start:] + (" \r" if last_row and not last_column else "")
-        return drawing + (_move(last_row - self._row, column) if self._cursor < len(shown) else "")
+        return drawing + (_move(last_row - self._row, column) if cursor < len(shown) else "")
+
+
+def _is_text(key: str) -> bool:
+    return unicodedata.category(key[0]) != "Cc" or key[0] == "\t"
+
+
+def _check_length(length: int) -> None:
+    if length > MAX_LINE_CHARS:
+        raise OverflowError(f"a line has at most {MAX_LINE_CHARS} characters")
 
 
 def _move(rows_up: int, column: int) -> str:
