@@ -15,7 +15,7 @@ from podwire.emulator.browser.commands import podwire_command
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.userland.shell.commands.kubectl import kubectl
 from podwire.emulator.userland.shell.commands.kubectl.manifests import download_in_cluster
-from podwire.emulator.userland.shell.context import Pipe
+from podwire.emulator.userland.shell.context import Console, Pipe
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -73,6 +73,7 @@ async def run_shells(
             tools=host.config.era.tools,
         )
         context.commands = context.commands.with_extra(extra)
+        context.console = Console(aliases={"k": "kubectl"})
         shell = asyncio.create_task(run_command(context, ["sh"]), name="terminal.shell")
         while not (await asyncio.wait([shell], timeout=NODE_CHECK_S))[0]:
             if terminal.is_at_prompt and is_stale():

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import posixpath
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
@@ -16,7 +16,7 @@ from podwire.emulator.userland.shell.processes import Processes
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Awaitable, Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine, Mapping
     from typing import Any
 
     from podwire.emulator.base.clock import Clock
@@ -152,6 +152,26 @@ class Command:
         return self.busybox_usage if ctx.style == "busybox" and self.busybox_usage else self.usage
 
 
+class ShellAtPrompt(NamedTuple):
+    """An interactive shell that waits for a line; ``names`` are its builtins and functions."""
+
+    ctx: ShellContext
+    aliases: Mapping[str, str]
+    names: tuple[str, ...]
+
+
+class Console:
+    """What a terminal with completion shares with the interactive shells that run in it.
+
+    Each of them starts with ``aliases``.  ``at_prompt`` is None while a command runs, including
+    one that relays the prompt of a shell on another machine or in a pod.
+    """
+
+    def __init__(self, aliases: Mapping[str, str]) -> None:
+        self.aliases = aliases
+        self.at_prompt: ShellAtPrompt | None = None
+
+
 @dataclass(slots=True)
 class ShellContext:
     """The context in which commands run: a node or a container.
@@ -211,6 +231,7 @@ class ShellContext:
     log: logging.Logger = field(default_factory=lambda: logging.getLogger("podwire.shell"))
     # Of a machine: where it reaches the cluster's etcd without credentials, or "".
     etcd_endpoints: str = ""
+    console: Console | None = None
 
     @property
     def has_bash(self) -> bool:

@@ -1,12 +1,14 @@
-"""Adds /proc/net, /proc/sys and /sys/class/net of a network namespace to a file system."""
+"""Adds a network namespace's /proc/net, /proc/sys and /sys/class/net, and /dev/fd, to files."""
 
 from __future__ import annotations
 
+import copy
 from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.files import MemoryFiles, normalize
 from podwire.emulator.userland.shell.proc_sys import ProcSys, sysctl_name
 
@@ -30,6 +32,8 @@ _PARENTS: Final = {
     "/sys/devices": ("virtual",),
     "/sys/devices/virtual": ("net",),
 }
+# As in bash, process substitutions count down from the first; the shell uses those below 10.
+_DESCRIPTORS: Final = range(63, 9, -1)
 # The files whose changes are in the journal.
 _RECORDED: Final = ("/etc/hosts", "/etc/resolv.conf", "/run/flannel/subnet.env")
 _RECORDED_NAMES: Final = tuple(path.rpartition("/")[2] for path in _RECORDED)
@@ -51,6 +55,17 @@ def with_net_files(
             return files
         files = files.below
     return NetFiles(files, ns, clock, warn, may_set_sysctls)
+
+
+def with_descriptor_file(files: Files, data: bytes) -> tuple[Files, str]:
+    """Return a view of a running command's files with one more in /dev/fd, and its path."""
+    assert isinstance(files, NetFiles)
+    if len(files.descriptors) == len(_DESCRIPTORS):
+        raise UsageError(f"more than {len(_DESCRIPTORS)} process substitutions")
+    path = f"/dev/fd/{_DESCRIPTORS[len(files.descriptors)]}"
+    view = copy.copy(files)
+    view.descriptors = {**files.descriptors, path: data}
+    return view, path
 
 
 def _content(path: str, text: str | None) -> bytes:
@@ -100,6 +115,8 @@ class NetFiles:
     ) -> None:
         self.below = below
         self.ns = ns
+        # The output of process substitutions, by path.
+        self.descriptors: dict[str, bytes] = {}
         self._clock = clock
         self._warn = warn
         self._may_set_sysctls = may_set_sysctls
@@ -107,6 +124,9 @@ class NetFiles:
     def _at(self, path: str) -> Files:
         """Return the file system that has a path."""
         name = normalize(path)
+        if name in self.descriptors:
+            content = {name: (self.descriptors[name], self._clock())}
+            return MemoryFiles(self._clock, files=content, writable=())
         if f"{name}/".startswith(_PROC_SYS):
             return _SysctlFiles(self._clock, ProcSys(self.ns, self._warn), self._may_set_sysctls)
         if f"{name}/".startswith((_PROC, _SYS, _VIRTUAL)) or (

@@ -11,6 +11,17 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 from podwire.emulator.userland.shell.language.arguments import getopts, read
+from podwire.emulator.userland.shell.language.interactive import (
+    alias,
+    alias_definition,
+    complete,
+    describe_alias,
+    history,
+    parse_builtin,
+    shopt,
+    unalias,
+    without_effect,
+)
 from podwire.emulator.userland.shell.language.pipelines import until_interrupted
 from podwire.emulator.userland.shell.language.state import (
     OPTIONS,
@@ -18,7 +29,7 @@ from podwire.emulator.userland.shell.language.state import (
     ReturnError,
     ShellExitError,
 )
-from podwire.emulator.userland.shell.options import OptionError, Syntax
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, path_of
 
 if TYPE_CHECKING:
@@ -26,7 +37,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
     from podwire.emulator.userland.shell.language.state import Job
-    from podwire.emulator.userland.shell.options import Arguments
 
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _DECLARE: Final = Syntax("g r x", missing="A a F f I i l n p t u", least=1, in_order=True)
@@ -72,7 +82,7 @@ async def _nothing(shell: Interpreter, words: list[str]) -> int:
 
 async def _cd(shell: Interpreter, words: list[str]) -> int:
     ctx = shell.ctx
-    args = _parsed(shell, _CD, words)
+    args = parse_builtin(shell, _CD, words)
     if args is None:
         return 2
     name = args.operands[0] if args.operands else ctx.env.get("HOME", "/")
@@ -119,7 +129,7 @@ async def _local(shell: Interpreter, words: list[str]) -> int:
     state, env = shell.state, shell.ctx.env
     if not state.scopes and words[0] == "local":
         raise UsageError("local: not in a function")
-    args = _parsed(shell, _DECLARE, words)
+    args = parse_builtin(shell, _DECLARE, words)
     if args is None:
         return 2
     for word in args.operands:
@@ -139,23 +149,8 @@ async def _local(shell: Interpreter, words: list[str]) -> int:
     return 0
 
 
-def _parsed(shell: Interpreter, syntax: Syntax, words: list[str]) -> Arguments | None:
-    """Parse a builtin's words; None if they are rejected, which does not exit the shell."""
-    try:
-        return syntax.parse(words)
-    except OptionError as error:
-        shell.ctx.complain(str(error), words[0])
-        return None
-
-
-async def _without_effect(shell: Interpreter, words: list[str]) -> int:
-    """Warn about a setting, so that start-up scripts continue; a query fails."""
-    shell.ctx.complain("not emulated, and has no effect", words[0])
-    return int(all(word.startswith("-") for word in words[1:]))
-
-
 async def _unset(shell: Interpreter, words: list[str]) -> int:
-    args = _parsed(shell, _UNSET, words)
+    args = parse_builtin(shell, _UNSET, words)
     if args is None:
         return 2
     for name in args.operands:
@@ -298,7 +293,7 @@ def _job(shell: Interpreter, word: str) -> Job | None:
 
 async def _wait(shell: Interpreter, words: list[str]) -> int:
     jobs = shell.state.jobs
-    args = _parsed(shell, _WAIT, words)
+    args = parse_builtin(shell, _WAIT, words)
     if args is None:
         return 2
     named = [_job(shell, word) for word in args.operands]
@@ -329,7 +324,7 @@ async def _wait_for_first(shell: Interpreter, chosen: list[Job]) -> int:
 
 
 async def _jobs(shell: Interpreter, words: list[str]) -> int:
-    args = _parsed(shell, _JOBS, words)
+    args = parse_builtin(shell, _JOBS, words)
     if args is None:
         return 2
     jobs = shell.state.jobs or shell.state.parent_jobs
@@ -351,6 +346,9 @@ async def _jobs(shell: Interpreter, words: list[str]) -> int:
 async def _type(shell: Interpreter, words: list[str]) -> int:
     status = 0
     for word in words[1:]:
+        if (value := shell.state.active_aliases().get(word)) is not None:
+            shell.ctx.out(f"{describe_alias(shell.ctx, word, value)}\n")
+            continue
         path = path_of(shell.ctx, word)
         if word in shell.state.functions:
             text = " is a function"
@@ -368,6 +366,11 @@ async def _command(shell: Interpreter, words: list[str]) -> int:
     """``command NAME`` runs no function; with -v it reports what would be run."""
     rest = words[1:]
     if rest[:1] in (["-v"], ["-V"]):
+        if len(rest) > 1 and (value := shell.state.active_aliases().get(rest[1])) is not None:
+            if rest[0] == "-V":
+                return await _type(shell, rest)
+            shell.ctx.out(f"alias {alias_definition(rest[1], value)}\n")
+            return 0
         if len(rest) > 1 and rest[1] in shell.state.functions:
             suffix = " is a function" if rest[0] == "-V" else ""
             shell.ctx.out(f"{rest[1]}{suffix}\n")
@@ -400,13 +403,13 @@ async def _let(shell: Interpreter, words: list[str]) -> int:
 
 
 async def _umask(shell: Interpreter, words: list[str]) -> int:
-    args = _parsed(shell, _UMASK, words)
+    args = parse_builtin(shell, _UMASK, words)
     if args is None:
         return 2
     if not args.operands:
         shell.ctx.out("0022\n")
     elif args.operands[0].lstrip("0") != "22":
-        return await _without_effect(shell, words)
+        return await without_effect(shell, words)
     return 0
 
 
@@ -417,10 +420,11 @@ def _quoted(value: str) -> str:
 BUILTINS: Final[dict[str, Callable[[Interpreter, list[str]], Awaitable[int]]]] = {
     ".": _source,
     ":": _nothing,
-    "alias": _without_effect,
+    "alias": alias,
     "break": _break,
     "cd": _cd,
     "command": _command,
+    "complete": complete,
     "continue": _break,
     "declare": _local,
     "eval": _eval,
@@ -428,6 +432,7 @@ BUILTINS: Final[dict[str, Callable[[Interpreter, list[str]], Awaitable[int]]]] =
     "exit": _exit,
     "export": _export,
     "getopts": getopts,
+    "history": history,
     "jobs": _jobs,
     "kill": _kill,
     "let": _let,
@@ -437,14 +442,15 @@ BUILTINS: Final[dict[str, Callable[[Interpreter, list[str]], Awaitable[int]]]] =
     "return": _return,
     "set": _set,
     "shift": _shift,
-    "shopt": _without_effect,
+    "shopt": shopt,
     "source": _source,
     "time": _time,
     "trap": _trap,
     "type": _type,
     "typeset": _local,
-    "ulimit": _without_effect,
+    "ulimit": without_effect,
     "umask": _umask,
+    "unalias": unalias,
     "unset": _unset,
     "wait": _wait,
 }

@@ -15,6 +15,7 @@ from podwire.emulator.userland.shell.language.tree import (
     Arithmetic,
     Declaration,
     Parameter,
+    ProcessSubstitution,
     Substitution,
     Text,
 )
@@ -41,14 +42,23 @@ MAX_BRACE_WORDS: Final = 100_000
 
 
 class Expander:
-    """Expands words with a shell's variables; ``run`` returns the output of a substitution."""
+    """Expands words with a shell's variables.
+
+    ``run`` returns the output of a command substitution, ``run_to_file`` the name of a file with
+    that of a process substitution.
+    """
 
     def __init__(
-        self, ctx: ShellContext, state: State, run: Callable[[Script], Awaitable[str]]
+        self,
+        ctx: ShellContext,
+        state: State,
+        run: Callable[[Script], Awaitable[str]],
+        run_to_file: Callable[[Script], Awaitable[str]],
     ) -> None:
         self._ctx = ctx
         self._state = state
         self._run = run
+        self._run_to_file = run_to_file
 
     async def fields(self, words: Sequence[Word]) -> list[str]:
         """The fields of words: expanded, split, and with the names of files for patterns."""
@@ -143,6 +153,8 @@ class Expander:
                 return await self._parameter(part, split=split)
             case Substitution(script, quoted):
                 return self._value(await self._run(script), quoted=quoted, split=split)
+            case ProcessSubstitution(script):
+                return [(_QUOTED, await self._run_to_file(script))]
             case Arithmetic(expression, quoted):
                 value = str(await self.calculate(expression))
                 return self._value(value, quoted=quoted, split=split)

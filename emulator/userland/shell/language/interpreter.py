@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.context import MAX_EXPANSION_BYTES, Buffer
 from podwire.emulator.userland.shell.language import pipelines
 from podwire.emulator.userland.shell.language.builtins import BUILTINS, SPECIAL
 from podwire.emulator.userland.shell.language.errors import report
 from podwire.emulator.userland.shell.language.expansion import Expander
-from podwire.emulator.userland.shell.language.parse import parse
+from podwire.emulator.userland.shell.language.parse import parse_lines
 from podwire.emulator.userland.shell.language.patterns import matches
 from podwire.emulator.userland.shell.language.redirection import Streams, redirect
 from podwire.emulator.userland.shell.language.state import (
@@ -41,6 +41,7 @@ from podwire.emulator.userland.shell.language.tree import (
     Simple,
     can_fail,
 )
+from podwire.emulator.userland.shell.net_files import with_descriptor_file
 from podwire.emulator.userland.shell.processes import Process
 from podwire.emulator.userland.shell.run import (
     EXIT_SIGINT,
@@ -82,9 +83,10 @@ class Interpreter:
             state = State(
                 list(arguments), set(ctx.env), pid, ctx.clock.monotonic, ctx.clock.monotonic()
             )
+            state.expands_aliases = ctx.shell != "bash"
         self.state = state
         self.state.set_options(options, on=True)
-        self.expand = Expander(ctx, self.state, self._substitute)
+        self.expand = Expander(ctx, self.state, self._substitute, self._substitute_file)
         # The number of sequences on the Python stack, and the status of the last substitution.
         self._level = 0
         self._substituted = 0
@@ -103,7 +105,7 @@ class Interpreter:
 
         # The script's own coroutine is made when the task begins: it may be killed before.
         async def run() -> int:
-            return await self.subshell(self.run_lines(text))
+            return await self.subshell(self.run_lines(text, is_script=True))
 
         task = asyncio.create_task(run(), name="shell")
         process = self.register(task)
@@ -134,12 +136,18 @@ class Interpreter:
             self.ctx.processes.add(process)
         return process
 
-    async def run_lines(self, text: str) -> int:
-        """Run more text in this shell, as ``eval`` does."""
-        tree = parse(text)
-        if self.ctx.is_first and self._last is None and tree.items:
-            self._last = tree.items[-1].parts[-1][1].commands[-1]
-        return 0 if "n" in self.state.options else await self._sequence(tree)
+    async def run_lines(self, text: str, *, is_script: bool = False) -> int:
+        """Run more text in this shell, as ``eval`` does; ``is_script`` if it is all of its text."""
+        status = 0
+        for tree, is_last in parse_lines(text, self.state.active_aliases):
+            if "n" in self.state.options or not tree.items:
+                continue
+            if is_script and is_last and self.ctx.is_first:
+                self._last = tree.items[-1].parts[-1][1].commands[-1]
+            status = await self._sequence(tree)
+            if status == EXIT_SIGINT and self.ctx.interrupt.is_set():
+                break
+        return status
 
     async def run_tree(self, tree: Script) -> int:
         """Run a command of an interactive shell; raises ShellExitError if it exits the shell."""
@@ -232,6 +240,19 @@ class Interpreter:
 
     async def _substitute(self, script: Script) -> str:
         """The output of a command substitution."""
+        self._substituted, output = await self._capture(script)
+        return output.decode("utf-8", "surrogateescape").replace("\0", "").rstrip("\n")
+
+    async def _substitute_file(self, script: Script) -> str:
+        """Run a process substitution to its end, and return the name of a file with its output."""
+        status, output = await self._capture(script)
+        if status == EXIT_SIGPIPE:
+            raise UsageError(f"<(…) has more than {MAX_EXPANSION_BYTES} bytes; use a pipe")
+        self.ctx.files, name = with_descriptor_file(self.ctx.files, output)
+        return name
+
+    async def _capture(self, script: Script) -> tuple[int, bytes]:
+        """Run commands in a subshell, and return their status and output."""
         buffer = Buffer()
         inner = self.fork()
         inner.ctx.stdout = buffer
@@ -240,8 +261,7 @@ class Interpreter:
         except BrokenPipeError:
             status = EXIT_SIGPIPE
         await pipelines.wait_for_writers(inner, buffer)
-        self._substituted = status
-        return buffer.data.decode("utf-8", "surrogateescape").replace("\0", "").rstrip("\n")
+        return status, bytes(buffer.data)
 
     async def _sequence(self, tree: Script) -> int:
         if self._level < _STACK:
@@ -297,10 +317,12 @@ class Interpreter:
                 continue
             is_condition = index < last or pipeline.negated
             state.conditions += is_condition
+            files = self.ctx.files
             try:
                 status = self.ctx.status = await self._pipeline(pipeline)
             finally:
                 state.conditions -= is_condition
+                self.ctx.files = files  # without the pipeline's process substitutions
             if self.ctx.interrupt.is_set() and "INT" not in state.traps:
                 return EXIT_SIGINT
             if (

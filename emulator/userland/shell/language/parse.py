@@ -2,7 +2,7 @@
 
 It is the grammar of POSIX sh (XCU section 2.10), with what busybox's and Debian's shells add and
 what is often pasted from bash: ``[[ … ]]``, ``((…))``, ``for ((…))``, ``function``, ``&>``,
-``<<<``.  Arrays and process substitution are not supported.
+``<<<``, ``<(…)``.  Arrays are not supported.
 
 The parser is our own, because a general one such as tree-sitter's keeps quotes in its words and has
 neither the shell's error messages nor continuation prompts.
@@ -11,8 +11,10 @@ neither the shell's error messages nor continuation prompts.
 from __future__ import annotations
 
 import re
+from types import MappingProxyType
 from typing import TYPE_CHECKING, NoReturn
 
+from podwire.emulator.userland.shell.language.aliases import Substitutions
 from podwire.emulator.userland.shell.language.tokens import (
     MAX_NESTING,
     IncompleteError,
@@ -42,11 +44,14 @@ from podwire.emulator.userland.shell.language.tree import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
     from podwire.emulator.userland.shell.language.tree import Node, Word
 
-__all__ = ["MAX_NESTING", "parse"]
+__all__ = ["MAX_NESTING", "parse", "parse_lines"]
 
 _RESERVED = frozenset(("then", "do", "done", "fi", "else", "elif", "esac", "}"))
+_KEYWORDS = _RESERVED | {"!", "[[", "case", "for", "function", "if", "until", "while", "{"}
 _DECLARING = frozenset(("declare", "export", "local", "readonly", "typeset"))
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=", re.ASCII)
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
@@ -58,13 +63,15 @@ _BINARY_TESTS = frozenset(
 )
 
 
-def parse(text: str, *, more: bool = False) -> Script:
+def parse(
+    text: str, *, more: bool = False, aliases: Mapping[str, str] = MappingProxyType({})
+) -> Script:
     """Return the syntax tree; raises UsageError with the shell's message for a syntax error.
 
     It is an IncompleteError if more lines could complete the text.  With ``more`` lines to come,
     this includes a backslash at the end and a here-document without its delimiter.
     """
-    lexer = Lexer(text, _substitution, more=more)
+    lexer = Lexer(text, _substitution, Substitutions(aliases), more=more)
     parser = _Parser(lexer)
     try:
         tree = parser.sequence((), may_be_empty=True)
@@ -74,6 +81,24 @@ def parse(text: str, *, more: bool = False) -> Script:
         error.line = lexer.line
         raise
     return tree
+
+
+def parse_lines(
+    text: str, aliases: Callable[[], Mapping[str, str]]
+) -> Iterator[tuple[Script, bool]]:
+    """Yield each complete command, and whether it is the last; raises UsageError like ``parse``.
+
+    A command is parsed only on demand, with the aliases that its predecessors have defined.
+    """
+    lexer = Lexer(text, _substitution, Substitutions({}))
+    parser = _Parser(lexer)
+    try:
+        while not lexer.is_exhausted():
+            lexer.substitutions.begin_command(aliases())
+            yield parser.line(), lexer.is_exhausted()
+    except ScriptSyntaxError as error:
+        error.line = lexer.line
+        raise
 
 
 def _substitution(lexer: Lexer) -> Script:
@@ -105,6 +130,20 @@ class _Parser:
         while self._op("\n"):
             pass
 
+    def _alias(self) -> bool:
+        """Substitute the next word once, if it is an alias."""
+        return self._lexer.peek().text not in _KEYWORDS and self._lexer.substitute_alias()
+
+    def _aliases(self) -> None:
+        """Substitute the next word until it is not an alias."""
+        while self._alias():
+            pass
+
+    def _to_command(self) -> None:
+        """Skip empty lines, and substitute the aliases at the beginning of a command."""
+        while self._op("\n") or self._alias():
+            pass
+
     def _reserved(self, *texts: str) -> bool:
         """Take the next token if it is one of these reserved words."""
         token = self._lexer.peek()
@@ -128,12 +167,26 @@ class _Parser:
             message += f' (expecting "{expected}")'
         raise IncompleteError(message, expected) if self.at_end() else ScriptSyntaxError(message)
 
+    def line(self) -> Script:
+        """Parse the statements up to the first newline that is not inside one of them."""
+        self._lexer.nest()
+        items: list[AndOr] = []
+        self._to_command()
+        while not (self.at_end() or self._op("\n")):
+            items.append(self._and_or())
+            if items[-1].background or self._op(";"):
+                self._aliases()
+            elif not self.at_end() and self._lexer.peek().text != "\n":
+                self.unexpected()
+        self._lexer.depth -= 1
+        return Script(tuple(items))
+
     def sequence(self, ends: tuple[str, ...], *, may_be_empty: bool = False) -> Script:
         """Statements up to one of the reserved words or operators ``ends``, which stays."""
         self._lexer.nest()
         items: list[AndOr] = []
         while True:
-            self._newlines()
+            self._to_command()
             token = self._lexer.peek()
             if token.kind == "end" or (token.kind != "redirect" and token.text in ends):
                 break
@@ -157,19 +210,20 @@ class _Parser:
             else:
                 text = self._lexer.text[start : self._lexer.start].strip()
                 return AndOr(tuple(parts), text if self._op("&") else "")
-            self._newlines()
+            self._to_command()
             parts.append((operator, self._pipeline()))
 
     def _pipeline(self) -> Pipeline:
         negated = False
         while self._reserved("!"):
             negated = not negated
+            self._aliases()
         commands = [self._command()]
         while self._op("|", "|&"):
             if self._last == "|&":
                 output = (Text("1", False),)
                 commands[-1] = Redirected(commands[-1], (Redirect(2, ">&", output),))
-            self._newlines()
+            self._to_command()
             commands.append(self._command())
         return Pipeline(tuple(commands), negated)
 
@@ -317,6 +371,11 @@ class _Parser:
                 continue
             if token.kind != "word":
                 break
+            # ``time`` is a builtin here, but a reserved word in bash.
+            is_name = not words or (name == "time" and len(words) == 1)
+            if (is_name or self._lexer.substitutions.follows_blank) and self._alias():
+                self._aliases()
+                continue
             self._lexer.take()
             assignment = _ASSIGNMENT.match(token.text)
             if assignment and not words:

@@ -6,10 +6,11 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.language.history import History
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.language.tree import Node
@@ -95,6 +96,14 @@ class State:
     option_at: int = 1
     # At least the characters of all variables.
     used: int = 0
+    aliases: dict[str, str] = field(default_factory=dict)
+    # False in a bash that is not interactive, until ``shopt -s expand_aliases``.
+    expands_aliases: bool = True
+    history: History = field(default_factory=History)
+
+    def active_aliases(self) -> Mapping[str, str]:
+        """Return the aliases that the parser substitutes."""
+        return self.aliases if self.expands_aliases else {}
 
     def fork(self) -> State:
         """The state of a subshell."""
@@ -104,6 +113,7 @@ class State:
             exported=set(self.exported),
             readonly=set(self.readonly),
             functions=dict(self.functions),
+            aliases=dict(self.aliases),
             options=set(self.options),
             traps={name: action for name, action in self.traps.items() if not action},
             descriptors=dict(self.descriptors),

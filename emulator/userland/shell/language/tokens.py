@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.escapes import unescape_printf
+from podwire.emulator.userland.shell.language.aliases import MAX_SUBSTITUTIONS
 from podwire.emulator.userland.shell.language.tree import (
     Arithmetic,
     HereDocument,
     Parameter,
+    ProcessSubstitution,
     Substitution,
     Text,
 )
@@ -18,6 +20,7 @@ from podwire.emulator.userland.shell.language.tree import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.userland.shell.language.aliases import Substitutions
     from podwire.emulator.userland.shell.language.tree import Part, Script, Word
 
 # The limit of nested commands and expansions: parser and interpreter are recursive.
@@ -25,6 +28,7 @@ MAX_NESTING = 20
 # The characters that separate words; other white space is part of a word.
 BLANKS = " \t\n"
 _SPACE = re.compile(r"(?:[ \t]|\\\n)*(?:#[^\n]*)?")
+_NO_COMMAND = re.compile(r"(?:[ \t\n]|#[^\n]*+)*+")
 # Of those that begin alike, the longest comes first.
 _OPERATOR = re.compile(r"&&|\|\||\|&|;;&|;;|;&|[|;&()\n]")
 _REDIRECTION = re.compile(r"(\d?)(<<<|<<-|<<|<>|<&|>&|>>|>\||<|>)|()(&>>|&>)")
@@ -85,6 +89,7 @@ class Lexer:
         self,
         text: str,
         parse_commands: Callable[[Lexer], Script],
+        substitutions: Substitutions,
         *,
         at: int = 0,
         more: bool = False,
@@ -95,6 +100,7 @@ class Lexer:
         self.more = more
         self.depth = depth
         self._parse_commands = parse_commands
+        self.substitutions = substitutions
         # The index at which the token begins that was read last.
         self.start = at
         self._next: Token | None = None
@@ -126,6 +132,28 @@ class Lexer:
         token = self.peek()
         self._next = None
         return token
+
+    def is_exhausted(self) -> bool:
+        """Return True if only blanks and comments remain."""
+        if self._next is not None:
+            return self._next.kind == "end"
+        return _NO_COMMAND.fullmatch(self.text, self.at) is not None
+
+    def substitute_alias(self) -> bool:
+        """Replace the next token with its alias's value; returns False if it has none."""
+        token = self.peek()
+        value = self.substitutions.value_of(token.text) if token.kind == "word" else None
+        if value is None:
+            return False
+        if self.substitutions.is_exhausted():
+            raise ScriptSyntaxError(f"more than {MAX_SUBSTITUTIONS} aliases in one command")
+        rest = self.text[self.at :]
+        if rest[:1] not in BLANKS:
+            value += " "  # the value's last token ends with it
+        self.substitutions.enter(token.text, self.start, len(value))
+        self.text = self.text[: self.start] + value + rest
+        self.at, self._next = self.start, None
+        return True
 
     def add_document(self, document: HereDocument) -> None:
         """Read a here-document's text when this line has ended."""
@@ -169,16 +197,22 @@ class Lexer:
     def _inner(self, text: str) -> Lexer:
         self.nest()
         self.depth -= 1
-        return Lexer(text, self._parse_commands, depth=self.depth + 1)
+        return Lexer(text, self._parse_commands, self.substitutions.nested(), depth=self.depth + 1)
 
     def _read(self) -> Token:
         space = _SPACE.match(self.text, self.at)
         self.at = self.start = space.end() if space else self.at
+        self.substitutions.advance(self.start)
         if self.at >= len(self.text):
             if self._documents and self.more:
                 end = self._documents[0].end
                 raise IncompleteError("syntax error: unexpected end of file", end)
             return _END
+        if self.text.startswith(">(", self.at):
+            raise ScriptSyntaxError("syntax error: >(…) is not emulated; use a pipe or a file")
+        if self.text.startswith("<(", self.at):
+            word: Word = (ProcessSubstitution(self._commands_in_parentheses()),)
+            return Token("word", self.text[self.start : self.at], word)
         if found := _REDIRECTION.match(self.text, self.at):
             self.at = found.end()
             return Token("redirect", found[2] or found[4], (), int(found[1] or -1))
@@ -338,11 +372,19 @@ class Lexer:
                 parts.append(Arithmetic(self.expression(text[at + 3 : end]), quoted))
                 self.at = end + 2
                 return
-        self.nest()
-        self.depth -= 1
-        inner = Lexer(text, self._parse_commands, at=at + 2, depth=self.depth + 1)
-        parts.append(Substitution(self._parse_commands(inner), quoted))
-        self.at = inner.at
+        parts.append(Substitution(self._commands_in_parentheses(), quoted))
+
+    def _commands_in_parentheses(self) -> Script:
+        """Parse the ``$(…)`` or ``<(…)`` that begins here."""
+        inner = self._inner(self.text)
+        inner.at = self.at + 2
+        script = self._parse_commands(inner)
+        # Aliases have changed only the inner lexer's copy of the text.
+        end = inner.at - inner.substitutions.growth
+        if end <= self.at + 2 or self.text[end - 1] != ")":
+            raise ScriptSyntaxError('syntax error: unexpected ")" in an alias')
+        self.at = end
+        return script
 
     def _braces(self, *, quoted: bool) -> Parameter:
         """The rest of ``${…}``."""

@@ -50,6 +50,13 @@ class Substitution(_Record):
     quoted: bool
 
 
+class ProcessSubstitution(_Record):
+    """``<(…)``: the name of a file with the output of commands."""
+
+    script: Script
+    quoted = False
+
+
 class Arithmetic(_Record):
     """``$((…))``."""
 
@@ -57,7 +64,7 @@ class Arithmetic(_Record):
     quoted: bool
 
 
-Part = Text | Parameter | Substitution | Arithmetic
+Part = Text | Parameter | Substitution | ProcessSubstitution | Arithmetic
 Word = tuple[Part, ...]
 
 

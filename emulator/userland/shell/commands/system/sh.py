@@ -11,10 +11,12 @@ from podwire.emulator.userland.shell.context import (
     END_OF_INPUT,
     INTERRUPT,
     Command,
+    ShellAtPrompt,
     ShellContext,
     os_error_text,
 )
 from podwire.emulator.userland.shell.input import input_lines
+from podwire.emulator.userland.shell.language.builtins import BUILTINS
 from podwire.emulator.userland.shell.language.errors import report
 from podwire.emulator.userland.shell.language.interpreter import EXIT_SYNTAX, Interpreter
 from podwire.emulator.userland.shell.language.parse import parse
@@ -73,6 +75,9 @@ async def shell(ctx: ShellContext, argv: list[str]) -> int:
     except UsageError as error:
         ctx.err(f"{argv[0]}: {error}\n")
         return EXIT_SYNTAX
+    if _is_interactive(ctx):
+        shell_.state.expands_aliases = True
+        shell_.state.aliases.update(ctx.console.aliases if ctx.console else {})
     this = asyncio.current_task()
     process = shell_.register(this) if this else None
     try:
@@ -83,44 +88,52 @@ async def shell(ctx: ShellContext, argv: list[str]) -> int:
             ctx.processes.running.pop(process.pid, None)
 
 
+def _is_interactive(ctx: ShellContext) -> bool:
+    return ctx.tty or ctx.send_prompt is not None
+
+
 async def _read_and_run(shell_: Interpreter, name: str) -> int:
     """Run the commands on standard input, each as soon as its last line has arrived."""
-    ctx = shell_.ctx
+    ctx, state = shell_.ctx, shell_.state
     text, until, ctx.status = "", "", 0
-    await _prompt(ctx)
+    await _prompt(shell_)
     async for line in input_lines(replace(ctx, send_prompt=None), (), name):
         # Ctrl-C has interrupted the last command, not the shell.
         ctx.interrupt.clear()
+        if ctx.console is not None and ctx.send_prompt is not None:
+            ctx.console.at_prompt = None
         if line == END_OF_INPUT and ctx.send_prompt is not None:
             break
         text, until = ("", "") if line == INTERRUPT else (f"{text}{line}\n", until)
         try:
             if until not in line and SHORT_COMMAND_CHARS < len(text) <= MAX_COMMAND_CHARS:
-                await _prompt(ctx, continued=True)
+                await _prompt(shell_, continued=True)
                 continue
-            tree = parse(text.removesuffix("\n"), more=True)
+            tree = parse(text.removesuffix("\n"), more=True, aliases=state.active_aliases())
         except IncompleteError as error:
             if len(text) <= MAX_COMMAND_CHARS:
                 until = error.until
-                await _prompt(ctx, continued=True)
+                await _prompt(shell_, continued=True)
                 continue
             report(ctx, error)
             ctx.status = EXIT_SYNTAX
         except UsageError as error:
+            _remember(shell_, text)
             report(ctx, error)
             ctx.status = EXIT_SYNTAX
         else:
+            _remember(shell_, text)
             try:
                 ctx.status = await shell_.run_tree(tree)
             except ShellExitError as exit_:
                 return exit_.status
-            if ctx.interrupt.is_set() and ctx.send_prompt is None and not ctx.tty:
+            if ctx.interrupt.is_set() and not _is_interactive(ctx):
                 return EXIT_SIGINT
         text, until = "", ""
-        await _prompt(ctx)
+        await _prompt(shell_)
     if text:
         try:
-            return await shell_.run_tree(parse(text))
+            return await shell_.run_tree(parse(text, aliases=state.active_aliases()))
         except ShellExitError as exit_:
             return exit_.status
         except UsageError as error:
@@ -129,7 +142,14 @@ async def _read_and_run(shell_: Interpreter, name: str) -> int:
     return ctx.status
 
 
-async def _prompt(ctx: ShellContext, *, continued: bool = False) -> None:
+def _remember(shell_: Interpreter, text: str) -> None:
+    """Add a command to the history of an interactive shell."""
+    if _is_interactive(shell_.ctx) and text.strip():
+        shell_.state.history = shell_.state.history.with_command(text.removesuffix("\n"))
+
+
+async def _prompt(shell_: Interpreter, *, continued: bool = False) -> None:
+    ctx, state = shell_.ctx, shell_.state
     text = "> " if continued else prompt(ctx)
     if ctx.send_prompt is None and ctx.tty:
         ctx.out(text)
@@ -138,6 +158,9 @@ async def _prompt(ctx: ShellContext, *, continued: bool = False) -> None:
     # Let other tasks of the node run, also if many lines are available immediately.
     await asyncio.sleep(0)
     if ctx.send_prompt is not None:
+        if ctx.console is not None:
+            names = (*BUILTINS, *state.functions)
+            ctx.console.at_prompt = ShellAtPrompt(ctx, state.active_aliases(), names)
         await ctx.send_prompt(text)
 
 

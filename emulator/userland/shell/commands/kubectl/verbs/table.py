@@ -24,6 +24,7 @@ VERBS: Final = {
     "attach": "debugging.attach",
     "autoscale": "autoscale",
     "cluster-info": "clusterinfo",
+    "completion": "completion",
     "config": "config",
     "cordon": "cordon",
     "create": "create",
