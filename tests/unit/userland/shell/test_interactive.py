@@ -73,7 +73,7 @@ DOUBLING = "".join(f"alias a{level}='a{level + 1};a{level + 1}'\n" for level in 
     ("script", "message"),
     [
         (f"{DOUBLING}a0", "more than 1000 aliases in one command"),
-        (DOUBLING.replace("='", "='echo $(").replace("'\n", ")'\n") + "a31", "more than 1000"),
+        (f"{DOUBLING}echo $(a31) $(a31)", "more than 1000 aliases in one command"),
         ("alias a/b=c", "`a/b': invalid alias name"),
         ('alias a="$(seq 2000)"', "at most 4096 characters"),
         ("alias $(seq -f a%g=b 1001)", "more than 1000 aliases"),
