@@ -65,6 +65,20 @@ class InsideAccess:
         assert self._served is not None, "the API server is not ready"
         return _InsideClient(self._served, config, **options)
 
+    def resources(self) -> tuple[ResourceType, ...]:
+        """Return what the server serves, without a request; nothing before it is ready."""
+        return () if self._served is None else self._served.registry.all()
+
+    def names(self, resource: Resource, namespace: str) -> list[str]:
+        """Return the names of a resource's cached objects, without a request or side effect."""
+        if self._served is None:
+            return []
+        kind = self._served.registry.find(resource.group, resource.version, resource.plural)
+        if kind is None or not kind.stored:
+            return []
+        keys = (entry.key.rpartition("/") for entry in self._served.cache.snapshot(kind.directory))
+        return [name for place, _, name in keys if place == namespace or not kind.namespaced]
+
 
 class _InsideClient(RestClient):
     def __init__(self, served: _Served, config: KubeConfig, **options: Any) -> None:

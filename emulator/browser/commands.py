@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 # Subcommands that run another command, and so need the terminal's streams.
 _INTERACTIVE: Final = ("exec", "shell", "logs", "kubectl", *networks.VERBS)
-_AVAILABLE: Final = (
+AVAILABLE: Final = (
     *_INTERACTIVE,
     "trace",
     "diagnose",
@@ -50,6 +50,7 @@ _AVAILABLE: Final = (
     *overview.groups()[overview.FAULTS],
     "version",
 )
+UNAVAILABLE_OPTIONS: Final = ("svg", "html", "machine")
 _INSTEAD: Final = {
     "learn": "use the page's buttons",
     "status": "the map shows the machines and their faults",
@@ -139,7 +140,7 @@ def _printing_to(
 
 
 def _help() -> str:
-    lines = (f"  {name:<11}{overview.summary(name)}\n" for name in _AVAILABLE)
+    lines = (f"  {name:<11}{overview.summary(name)}\n" for name in AVAILABLE)
     return (
         f"usage: podwire SUBCOMMAND ...\n\nIn the browser:\n{''.join(lines)}\n"
         "'podwire SUBCOMMAND --help' shows the options of a subcommand.\n"
@@ -149,13 +150,13 @@ def _help() -> str:
 def _parse(argv: Sequence[str]) -> tuple[Any, Namespace]:
     """Return the subcommand's module and arguments; reject what needs an installed Podwire."""
     name = argv[1] if argv[0] == "help" else argv[0]
-    if name not in _AVAILABLE and overview.summary(name):
+    if name not in AVAILABLE and overview.summary(name):
         instead = _INSTEAD.get(name, "'podwire help' lists the subcommands that are")
         raise UsageError(f"{name} is not available in the browser; {instead}")
     module, args = main.parse([*argv])
     if getattr(args, "name", None) not in (None, text.DEFAULT_CLUSTER, DEFAULT_CLUSTER):
         raise UsageError(f"--name: this page has only one cluster, not {args.name!r}; omit it")
-    for option in ("svg", "html", "machine"):
+    for option in UNAVAILABLE_OPTIONS:
         if getattr(args, option, None) is not None:
             raise UsageError(f"--{option} is not available in the browser")
     return module, args

@@ -182,6 +182,10 @@ class VirtualCluster:
         """Return an administrator's client of the API server, on a separate host."""
         return RestClient(self.admin, rng=self.world.rng("client"))
 
+    def api_server(self) -> InsideAccess:
+        """Return the direct access to the API server that started last."""
+        return self._inside
+
     def make_inside_client(self) -> RestClient:
         """Return an administrator's client that calls the running API server without HTTP.
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
     from pathlib import Path
 
+    from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.cluster.faults.injector import Injector
@@ -110,6 +111,10 @@ class Simulated(Machines):
     def client(self) -> RestClient:
         """See ``Machines``."""
         return self._known().make_client()
+
+    def api_server(self) -> InsideAccess:
+        """Return the direct access to the API server's memory."""
+        return self._known().api_server()
 
     def working_nodes(self) -> list[NodeHost]:
         """Return the nodes that are running and have no process fault."""

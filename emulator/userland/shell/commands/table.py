@@ -248,6 +248,11 @@ class Commands:
         self._installed -= set(names)
         return not built_in
 
+    def names(self, prefix: str) -> list[str]:
+        """Return the names that begin with ``prefix``; only their commands are imported."""
+        known = dict.fromkeys((*COMMANDS, *self._extra))
+        return [name for name in known if name.startswith(prefix) and self.find(name)]
+
     def find(self, name: str) -> Command | None:
         """The command of this name, or None."""
         if name in self._extra or name not in COMMANDS:
