@@ -136,7 +136,7 @@ class ApiServer:
             return await self._gate.admit(request, user)
         if user is ANONYMOUS:
             _require_public(request)
-        return user
+        return _impersonated(request, user)
 
     async def _serve_hub(self, request: Request, user: UserInfo) -> NoReturn:
         from podwire.agents.apiserver.handlers.hubs import Hubs
@@ -163,6 +163,8 @@ class ApiServer:
                 return await serve_batch(request, functools.partial(self.handle, user=user))
             if self._gate is not None:
                 user = await self._gate.admit(request, user)
+            else:
+                user = _impersonated(request, user)
             if request.headers.get("Upgrade") == HEARTBEATS:
                 await self.heartbeats.serve(request)
             if request.path == HUB_PATH:
@@ -445,6 +447,16 @@ class ApiServer:
             case "finalize":
                 return await subresources.finalize(self._rest, call)
         return await self._object(call)
+
+
+def _impersonated(request: Request, user: UserInfo) -> UserInfo:
+    """Return the user as whom a request acts without RBAC, where any user may impersonate."""
+    if "Impersonate-User" not in request.headers or user is ANONYMOUS:
+        return user
+    from podwire.agents.apiserver.rbac.core.impersonation import impersonation
+
+    wanted = impersonation(request.headers.items())
+    return user if wanted is None else wanted.user
 
 
 def _require_public(request: Request) -> None:
