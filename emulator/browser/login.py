@@ -98,6 +98,9 @@ class _Host:
     def __init__(self, terminal: Terminal) -> None:
         self._terminal = terminal
 
+    def link_target(self, path: str) -> str:
+        return ""  # emulated machines have no links
+
     def has_terminal(self) -> bool:
         return True
 

@@ -9,6 +9,7 @@ import os
 import select
 import signal
 import ssl
+import stat
 import sys
 import termios
 import tty
@@ -70,6 +71,9 @@ class _Terminal:
 
     def __init__(self) -> None:
         self._saved: list[Any] | None = None
+
+    def link_target(self, path: str) -> str:
+        return os.readlink(path) if os.path.islink(path) else ""
 
     def has_terminal(self) -> bool:
         return os.isatty(STDIN)
@@ -135,10 +139,25 @@ class _HostFiles:
             raise OSError(errno.EFBIG, f"larger than {MAX_INPUT_BYTES >> 20} MiB", path)
         return data
 
-    def write(self, path: str, data: bytes) -> None:
-        """Write a kubeconfig; a new one is private, and a link to one stays a link."""
-        with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+    def read_part(self, path: str, offset: int, size: int) -> bytes:
+        with open(path, "rb") as file:
+            file.seek(offset)
+            return file.read(size)
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+        """Write through links; without ``append`` a new file is a kubeconfig, and so private."""
+        mode, permissions = ("ab", 0o666) if append else ("wb", 0o600)
+        with open(path, mode, opener=lambda name, flags: os.open(name, flags, permissions)) as file:
             file.write(data)
+
+    def size(self, path: str) -> int:
+        return os.path.getsize(path)
+
+    def mode_of(self, path: str) -> int:
+        return stat.S_IMODE(os.stat(path).st_mode)
+
+    def make_dir(self, path: str) -> None:
+        os.mkdir(path, 0o755)
 
     def listdir(self, path: str) -> list[str]:
         return sorted(os.listdir(path))

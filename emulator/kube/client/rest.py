@@ -109,12 +109,14 @@ class RestClient:
         notices: ServerNotices | None = None,
         network: ServerNetwork | AsyncioNetwork | None = None,
         read_token: Callable[[], str] | None = None,
+        headers: Sequence[tuple[str, str]] = (),
     ) -> None:
         """``rng`` is for jitter; ``network`` is used in place of the host's, or any ``connector``.
 
         ``max_inflight`` limits concurrent requests, and so the open connections. ``notices``
         reports when the server stops answering and when it answers again.  ``read_token``
-        returns the current token for each request, if the one of ``config`` gets renewed.
+        returns the current token for each request, if the one of ``config`` gets renewed.  Every
+        request has the ``headers``, whose names may repeat.
         """
         self.config = config
         self.rng = rng if rng is not None else real_rng()
@@ -125,6 +127,7 @@ class RestClient:
         self._inflight = asyncio.Semaphore(max_inflight)
         self._notices = notices
         self._read_token = read_token
+        self._extra_headers = headers
         # Receives the path and the text of each warning that the server has about a write.
         self.on_warning: Callable[[str, str], None] | None = None
 
@@ -470,7 +473,7 @@ class RestClient:
             self._session = aiohttp.ClientSession(
                 connector=connector,
                 connector_owner=self._connector is None,
-                headers=self._usual_headers(),
+                headers=[*self._usual_headers().items(), *self._extra_headers],
                 auto_decompress=True,
                 skip_auto_headers=("Accept-Encoding",),
                 cookie_jar=aiohttp.DummyCookieJar(),

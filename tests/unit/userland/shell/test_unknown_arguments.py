@@ -163,7 +163,8 @@ def test_subcommands_reject_unknown_arguments(line: str) -> None:
 async def test_every_kubectl_subcommand_rejects_unknown_options(verb: str) -> None:
     for option in UNKNOWN_OPTIONS:
         status, output = await outcome("kubectl", [verb, option])
-        assert (status, output.split()[:2]) == (1, ["error:", "unknown"])
+        # For diff, 1 means that there are differences.
+    assert (status, output.split()[:2]) == (2 if verb == "diff" else 1, ["error:", "unknown"])
 
 
 def test_every_module_that_defines_a_command_is_covered() -> None:

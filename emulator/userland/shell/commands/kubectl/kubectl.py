@@ -67,7 +67,7 @@ async def run_kubectl(
         args = parse([*before, *after], {**table.COMMON, **verb.options}, mixed=verb.mixed)
     except UsageError as error:
         ctx.err(f"error: {error}\nSee 'kubectl {name[0]} --help' for usage.\n{limits}")
-        return 1
+        return verb.error_code
     if args.on("help"):
         options = " ".join(f"[--{option}]" for option in {**verb.options, **table.COMMON})
         ctx.out(f"Usage:\n  {verb.usage}\n\nOptions:\n  {options}\n")
@@ -76,7 +76,7 @@ async def run_kubectl(
         args = args._replace(words=[*args.words, *(args.rest or ())], rest=None)
     if args.words and name[0] in table.WITHOUT_OPERANDS:
         ctx.err(f"error: 'kubectl {name[0]} {args.words[0]}' is not emulated\n{limits}")
-        return 1
+        return verb.error_code
     for option in WITHOUT_EFFECT:
         if option in args.options:
             ctx.err(f"Warning: --{option} is not emulated by Podwire's built-in kubectl\n")
@@ -94,7 +94,7 @@ async def run_kubectl(
         ctx.err(describe_silence(error, session.config.server))
     finally:
         await session.close()
-    return 1
+    return verb.error_code
 
 
 COMMAND: Final = Command(

@@ -20,7 +20,15 @@ class Files(Protocol):
 
     def read(self, path: str) -> bytes: ...
 
-    def write(self, path: str, data: bytes) -> None: ...
+    def read_part(self, path: str, offset: int, size: int) -> bytes: ...
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None: ...
+
+    def size(self, path: str) -> int: ...
+
+    def mode_of(self, path: str) -> int: ...
+
+    def make_dir(self, path: str) -> None: ...
 
     def listdir(self, path: str) -> list[str]: ...
 
@@ -75,10 +83,13 @@ class Machine(Protocol):
 
 
 class Host(Protocol):
-    """What the host has in addition: a real terminal."""
+    """What the host has in addition: a real terminal, and symbolic links."""
 
     # Follows the error for an unknown command or flag, since the user may expect a real kubectl.
     limits: str
+
+    def link_target(self, path: str) -> str:
+        """Return the target of a symbolic link; empty for any other file."""
 
     def has_terminal(self) -> bool:
         """Return whether standard input is a terminal."""

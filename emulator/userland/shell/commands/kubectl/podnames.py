@@ -47,6 +47,7 @@ def container_of(kube: Session, pod: Object) -> str:
     """The target container; defaults to the first, with a notice if there are several."""
     given = kube.args.text("container")
     names = [each["name"] for each in pod["spec"]["containers"]]
+    names += [f"{each['name']} (ephem)" for each in pod["spec"].get("ephemeralContainers") or ()]
     if not given and len(names) > 1:
         kube.ctx.err(f'Defaulted container "{names[0]}" out of: {", ".join(names)}\n')
     return given or str(names[0])

@@ -10,6 +10,9 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
+from podwire.emulator.userland.shell.commands.kubectl.core.impersonation import (
+    impersonation_headers,
+)
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
     Kind,
     Selection,
@@ -91,7 +94,11 @@ class Session:
         if self._client is None:
             agent = f"kubectl/{self.release.version['gitVersion']}"
             self._client = RestClient(
-                self.config, rng=self.ctx.rng, network=self.ctx.network, user_agent=agent
+                self.config,
+                rng=self.ctx.rng,
+                network=self.ctx.network,
+                user_agent=agent,
+                headers=impersonation_headers(self.args),
             )
             if self.release.is_current:
                 self._client.on_warning = self._print_warning

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
@@ -14,8 +15,9 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import status_error
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping
 
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.commands.kubectl.machine import Host
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
@@ -36,15 +38,7 @@ async def attach(kube: Session, path: str, command: list[str], container: str) -
     """
     args, has_tty = kube.args, _uses_tty(kube)
     flags = {"stdout": True, "stderr": not has_tty, "stdin": args.on("stdin")}
-    params = [("command", word) for word in command]
-    params += [(name, "true") for name, is_on in flags.items() if is_on]
-    params += [("tty", "true")] if has_tty else []
-    params += [("container", container)] if container else []
-    try:
-        socket = await kube.client.web_socket(path, params=params, protocols=PROTOCOLS)
-    except aiohttp.WSServerHandshakeError as error:
-        # The reason is in the answer's body, which a failed handshake does not keep.
-        raise await _handshake_error(kube, path, params, error) from None
+    socket = await _connect(kube, path, command, container, {**flags, "tty": has_tty})
     # The terminal in the pod repeats what is typed, which the user's side has shown already.
     echo = bytearray()
     feeding = asyncio.create_task(_feed(kube, socket, echo), name="kubectl.stdin")
@@ -58,6 +52,77 @@ async def attach(kube: Session, path: str, command: list[str], container: str) -
         with contextlib.suppress(asyncio.CancelledError, ConnectionError):
             await feeding
         await socket.close()
+
+
+class PipedCommand:
+    """Runs commands in a container, with input and output that are not the shell's."""
+
+    def __init__(self, kube: Session, path: str, container: str) -> None:
+        self._kube = kube
+        self._path = path
+        self._container = container
+        # That of the last command whose output has ended.
+        self.exit_code = 0
+
+    async def run(
+        self, command: list[str], *, stdin: Iterable[bytes] | None = None, stderr: ByteSink | None
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield a command's output; raises ApiError, NoStreamError and the errors of ``stdin``."""
+        flags = {"stdout": True, "stderr": stderr is not None, "stdin": stdin is not None}
+        socket = await _connect(self._kube, self._path, command, self._container, flags)
+        sending = asyncio.create_task(_send_all(socket, stdin), name="kubectl.stdin")
+        try:
+            async for message in socket:
+                if message.type is not aiohttp.WSMsgType.BINARY or len(message.data) < 2:
+                    continue
+                channel, data = message.data[0], message.data[1:]
+                if channel == ERROR:
+                    self.exit_code = _exit_code(json.loads(data))
+                    return
+                if channel == STDOUT:
+                    yield data
+                elif stderr is not None:
+                    stderr.write(data)
+                    await stderr.drain()
+            raise NoStreamError(f"the connection closed before {command[0]} had exited")
+        finally:
+            await socket.close()
+            sending.cancel()
+            with contextlib.suppress(asyncio.CancelledError, ConnectionError):
+                await sending
+
+
+async def _send_all(socket: aiohttp.ClientWebSocketResponse, stdin: Iterable[bytes] | None) -> None:
+    if stdin is None:
+        return
+    try:
+        for data in stdin:
+            await socket.send_bytes(bytes((STDIN,)) + data)
+    except ConnectionError:
+        return  # the command has exited, and its exit code may still be unread
+    except Exception:
+        # The command exits at the end of its input, and ``run`` then raises this error.
+        await _end_input(socket)
+        raise
+    await _end_input(socket)
+
+
+async def _end_input(socket: aiohttp.ClientWebSocketResponse) -> None:
+    if socket.protocol == PROTOCOLS[0]:
+        await socket.send_bytes(bytes((CLOSE, STDIN)))
+
+
+async def _connect(
+    kube: Session, path: str, command: list[str], container: str, flags: Mapping[str, bool]
+) -> aiohttp.ClientWebSocketResponse:
+    params = [("command", word) for word in command]
+    params += [(name, "true") for name, is_on in flags.items() if is_on]
+    params += [("container", container)] if container else []
+    try:
+        return await kube.client.web_socket(path, params=params, protocols=PROTOCOLS)
+    except aiohttp.WSServerHandshakeError as error:
+        # The reason is in the answer's body, which a failed handshake does not keep.
+        raise await _handshake_error(kube, path, params, error) from None
 
 
 def _uses_tty(kube: Session) -> bool:
@@ -101,11 +166,13 @@ async def _handshake_error(
 ) -> ApiError:
     """The error of a refused WebSocket."""
     pod = path.rpartition("/")[0]
-    response = await kube.client.raw("GET", pod)
+    # Without permission, a plain request gets the same Status.
+    response = await kube.client.raw("GET", path if error.status == HTTPStatus.FORBIDDEN else pod)
     if response.status >= 400:
         return status_error(response.status, response.body, response.headers)
-    statuses = json.loads(response.body).get("status", {}).get("containerStatuses") or ()
-    names = [each["name"] for each in statuses]
+    spec = json.loads(response.body)["spec"]
+    lists = ("containers", "initContainers", "ephemeralContainers")
+    names = [each["name"] for key in lists for each in spec.get(key) or ()]
     wanted = dict(params).get("container") or next(iter(names), "")
     if wanted not in names:
         name = pod.rpartition("/")[2]
@@ -121,8 +188,7 @@ async def _feed(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: by
         if kube.args.on("tty") and kube.ctx.send_prompt is not None:
             echo[:] = data.replace(b"\n", b"\r\n")
         await socket.send_bytes(bytes((STDIN,)) + data)
-    if socket.protocol == PROTOCOLS[0]:
-        await socket.send_bytes(bytes((CLOSE, STDIN)))
+    await _end_input(socket)
 
 
 async def _print(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: bytearray) -> int:
@@ -132,7 +198,9 @@ async def _print(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: b
             continue
         channel, data = message.data[0], message.data[1:]
         if channel == ERROR:
-            return _ended(kube, json.loads(data))
+            if code := _exit_code(json.loads(data)):
+                ctx.err(f"command terminated with exit code {code}\n")
+            return code
         if echo:
             pairs = zip(echo, data, strict=False)
             same = next(
@@ -151,11 +219,10 @@ async def _print(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: b
     return 0
 
 
-def _ended(kube: Session, status: dict[str, Any]) -> int:
+def _exit_code(status: dict[str, Any]) -> int:
     if status.get("status") == "Success":
         return 0
     for cause in (status.get("details") or {}).get("causes") or ():
         if cause.get("reason") == "ExitCode":
-            kube.ctx.err(f"command terminated with exit code {cause['message']}\n")
             return int(cause["message"])
     raise NoStreamError(str(status.get("message")))

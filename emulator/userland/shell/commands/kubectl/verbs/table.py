@@ -22,17 +22,23 @@ VERBS: Final = {
     "api-versions": "api",
     "apply": "apply",
     "attach": "debugging.attach",
+    "auth": "auth",
     "autoscale": "autoscale",
     "cluster-info": "clusterinfo",
     "completion": "completion",
     "config": "config",
     "cordon": "cordon",
+    "cp": "debugging.cp",
     "create": "create",
+    "debug": "debugging.debug",
     "delete": "delete",
     "describe": "debugging.describe",
+    "diff": "diff",
     "drain": "cordon",
     "edit": "edit",
+    "events": "debugging.events",
     "exec": "debugging.exec",
+    "explain": "explain",
     "expose": "expose",
     "get": "get",
     "label": "label",
@@ -56,15 +62,20 @@ WITHOUT_OPERANDS: Final = (
     "api-versions",
     "apply",
     "cluster-info",
+    "diff",
+    "events",
     "proxy",
     "replace",
 )
-WITH_COMMAND: Final = ("create", "exec", "run")
+WITH_COMMAND: Final = ("create", "debug", "exec", "run")
 # Options that all commands take.
 COMMON: Final[Mapping[str, Option]] = {
     "namespace": Option("n"),
     "context": Option(),
     "kubeconfig": Option(),
+    "as": Option(),
+    "as-group": Option(),
+    "as-uid": Option(),
     "help": Option("h", switch=True),
     "v": Option("v"),
     "request-timeout": Option(),
@@ -89,6 +100,8 @@ class Verb(NamedTuple):
     options: Mapping[str, Option]
     usage: str
     mixed: bool = True
+    # The exit code after an error.
+    error_code: int = 1
 
 
 def find(name: str) -> Verb | None:

@@ -22,7 +22,7 @@ def describe_containers(
     containers = items(spec, field)
     statuses: dict[str, Object] = {}
     if pod is not None:
-        key = "initContainerStatuses" if field == "initContainers" else "containerStatuses"
+        key = field.removesuffix("s") + "Statuses"
         statuses = {each["name"]: each for each in items(pod, "status", key)}
     lines.add(f"{indent}{title}:{'' if containers else ' <none>'}")
     for container in containers:

@@ -65,6 +65,8 @@ def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
     if spec.get("initContainers"):
         describe_containers(lines, "Init Containers", spec, "initContainers", pod)
     describe_containers(lines, "Containers", spec, "containers", pod)
+    if spec.get("ephemeralContainers"):
+        describe_containers(lines, "Ephemeral Containers", spec, "ephemeralContainers", pod)
     _conditions(lines, status)
     describe_volumes(lines, spec)
     lines.field("QoS Class", status.get("qosClass") or "BestEffort")
