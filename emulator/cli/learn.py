@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import itertools
 import signal
 import sys
 from pathlib import Path
@@ -14,10 +16,11 @@ from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.learn import catalog, progress, text
-from podwire.emulator.learn.lesson import Lesson, parse, parse_and_warn
+from podwire.emulator.learn.lesson import GuidedStep, Lesson, parse, parse_and_warn
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable
 
     from podwire.emulator.learn.progress import Progress
 
@@ -39,6 +42,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "any lesson files to add",
     )
     parser.add_argument(
+        "--only",
+        action="store_true",
+        help="for export: leave out the built-in lessons, except those that you name",
+    )
+    parser.add_argument(
         "--name",
         help=f"name of the lesson's cluster (default: ${CLUSTER_VARIABLE} if that is a lesson's, "
         f"or {text.DEFAULT_CLUSTER})",
@@ -48,10 +56,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if args.what == "export":
         return _export(args)
+    if args.only:
+        raise UsageError("--only applies only to export; omit it")
     cluster = text.implied_cluster(shell_cluster()) if args.name is None else args.name
     check_cluster_name(cluster)
     if args.what == "verify":
-        return _verify(args.lessons or catalog.NAMES)
+        return _verify(args.lessons or tuple(catalog.BUILT_IN))
     if args.lessons:
         if args.what not in ACTIONS:
             catalog.read_source(args.what, _WORDS)  # a mistyped action is the better explanation
@@ -71,9 +81,15 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _list(cluster: str) -> int:
-    for name in catalog.NAMES:
-        print(f"{name:<11}{parse(catalog.read_source(name), name).title}")
-    print(f"\nEach takes about ten minutes. Start with '{text.learn_command('overlay', cluster)}'.")
+    width = max(map(len, catalog.BUILT_IN)) + 2
+    groups = {"Walk through a working": catalog.WALKTHROUGHS, "Repair a broken": catalog.FILES}
+    for heading, names in groups.items():
+        print(f"{heading} cluster:")
+        for name in names:
+            print(f"  {name:<{width}}{parse(catalog.read_source(name), name).title}")
+        print()
+    tour, repair = (text.learn_command(next(iter(names)), cluster) for names in groups.values())
+    print(f"A repair takes about ten minutes. Start with '{tour}'\nor '{repair}'.")
     if (current := progress.load(cluster)) is not None:
         show = text.learn_command("show", cluster)
         print(f"The current lesson is {current.name}; '{show}' repeats its task.")
@@ -110,20 +126,39 @@ def _lesson(current: Progress) -> Lesson:
 
 
 def _show(cluster: str, current: Progress) -> int:
-    print(text.introduction(_lesson(current), cluster))
+    lesson = _lesson(current)
+    if not current.step:
+        print(text.introduction(lesson, cluster))
+    elif current.step < len(lesson.steps):
+        print(text.guided_step(lesson, current.step, cluster))
+    else:
+        _conclude(cluster, current, lesson)
     return 0
 
 
+def _current_step(cluster: str, current: Progress, lesson: Lesson) -> GuidedStep:
+    if current.step == len(lesson.steps):
+        restart = text.learn_command("restart", cluster)
+        raise UsageError(f"all steps of {current.name} are complete; '{restart}' starts over")
+    return lesson.steps[current.step]
+
+
 def _hint(cluster: str, current: Progress) -> int:
-    hints = _lesson(current).hints
+    lesson = _lesson(current)
+    hints = _current_step(cluster, current, lesson).hints if lesson.steps else lesson.hints
     current.hints_shown = min(current.hints_shown + 1, len(hints))
     current.save(cluster)
-    shown = enumerate(hints[: current.hints_shown], 1)
-    parts = [f"Hint {number} of {len(hints)}: {hint}" for number, hint in shown]
+    parts = []
+    for number, hint in enumerate(hints[: current.hints_shown], 1):
+        shown = text.prose(hint, cluster)
+        separator = "\n" if hint.startswith(("```", "~~~", "|", "- ")) else " "
+        parts.append(f"Hint {number} of {len(hints)}:{separator}{shown}")
     if current.hints_shown == len(hints):
+        state = "That was the last hint" if hints else "This step has no hints"
         solution = text.learn_command("solution", cluster)
-        parts.append(f"That was the last hint; '{solution}' shows a repair.")
-    print(text.in_cluster("\n\n".join(parts), cluster))
+        shows = "its commands" if lesson.steps else "a repair"
+        parts.append(f"{state}; '{solution}' shows {shows}.")
+    print("\n\n".join(parts))
     return 0
 
 
@@ -134,30 +169,47 @@ def _check(cluster: str, current: Progress) -> int:
     if not (current.is_prepared and ClusterDirectory(cluster).is_running()):
         raise PodwireError(f"the lesson's cluster is stopped or not prepared; run '{restart}'")
     lesson = _lesson(current)
-    print(f"Checking; a repair has {lesson.settle_s:g} s to take effect …", file=sys.stderr)
+    # Without a current step, the checks and hints are the lesson's.
+    part = next(iter(lesson.steps[current.step :]), lesson)
+    if part.checks:
+        change = "a step" if lesson.steps else "a repair"
+        print(f"Checking; {change} has {lesson.settle_s:g} s to take effect …", file=sys.stderr)
     for number in (signal.SIGTERM, signal.SIGHUP):  # like Ctrl-C, they remove the fresh pods
         signal.signal(number, lambda *_: signal.raise_signal(signal.SIGINT))
-    results, lost = asyncio.run(session.check(cluster, lesson, current.objects))
-    current.is_solved = not any(result.problem for result in results)
-    current.save(cluster)
-    print(text.outcome(results, lesson))
-    if not current.is_solved:
-        print(f"\nNot solved yet. For a hint, run '{text.learn_command('hint', cluster)}'.")
-        if lost:
-            print(f"Deleted or replaced: {lost}. To start over, run '{restart}'.")
+    review = asyncio.run(session.check(cluster, lesson, current))
+    if review.report:
+        print(f"{review.report}\n")
+    if not review.has_passed:
+        action = "hint" if part.hints else "solution"
+        print(f"Not solved yet. For a {action}, run '{text.learn_command(action, cluster)}'.")
+        if review.lost:
+            print(f"Deleted or replaced: {review.lost}. To start over, run '{restart}'.")
         return 1
-    print(f"\nSolved.\n\n{text.in_cluster(lesson.explanation, cluster)}\n")
-    if current.name in catalog.NAMES[:-1]:
-        following = catalog.NAMES[catalog.NAMES.index(current.name) + 1]
-        print(f"Next lesson: {text.learn_command(following, cluster)}")
-    print(f"Remove the cluster: {text.learn_command('stop', cluster)}")
+    if current.is_solved:
+        _conclude(cluster, current, lesson)
+    else:
+        print(text.guided_step(lesson, current.step, cluster))
     return 0
 
 
+def _conclude(cluster: str, current: Progress, lesson: Lesson) -> None:
+    state = "All steps are complete" if lesson.steps else "Solved"
+    print(f"{state}.\n\n{text.prose(lesson.explanation, cluster)}\n")
+    if following := dict(itertools.pairwise(catalog.BUILT_IN)).get(current.name):
+        print(f"Next lesson: {text.learn_command(following, cluster)}")
+    print(f"Remove the cluster: {text.learn_command('stop', cluster)}")
+
+
 def _solution(cluster: str, current: Progress) -> int:
-    print(f"# One possible repair. Run it, then '{text.learn_command('check', cluster)}'.")
+    lesson, check = _lesson(current), text.learn_command("check", cluster)
+    if lesson.steps:
+        commands = "\n".join(text.step_solution(_current_step(cluster, current, lesson), cluster))
+        print(f"# The commands of step {current.step + 1}. Run them, then '{check}'.")
+    else:
+        commands = text.solution(lesson, cluster)
+        print(f"# One possible repair. Run it, then '{check}'.")
     print(f'eval "$(podwire env --name {cluster})"')
-    print(text.solution(_lesson(current), cluster))
+    print(commands)
     return 0
 
 
@@ -176,16 +228,29 @@ def _stop(cluster: str, current: Progress) -> int:
 def _verify(names: tuple[str, ...]) -> int:
     from podwire.emulator.learn.verification import verify
 
+    def report(line: str, status: str = "ok") -> None:
+        print(f"  {status:<6}{line}", flush=True)
+
     code = 0
     lessons = [parse_and_warn(catalog.read_source(name), name) for name in names]
     for name, lesson in zip(names, lessons, strict=True):
         print(name, flush=True)
         try:
-            verify(lesson, lambda line, status="ok": print(f"  {status:<6}{line}", flush=True))
+            if lesson.steps:
+                _verify_walkthrough(lesson, report)
+            else:
+                verify(lesson, report)
         except PodwireError as error:
             print(f"  FAIL  {error}", flush=True)
             code = 1
     return code
+
+
+def _verify_walkthrough(lesson: Lesson, report: Callable[[str], None]) -> None:
+    from podwire.emulator.browser.typist import typist
+    from podwire.emulator.learn.walkthrough_verification import verify_walkthrough
+
+    verify_walkthrough(lesson, report, typist)
 
 
 def _export(args: argparse.Namespace) -> int:
@@ -198,9 +263,13 @@ def _export(args: argparse.Namespace) -> int:
     directory, *files = args.lessons
     if directory.lower().endswith((".yaml", ".yml")) and not Path(directory).is_dir():
         raise UsageError(f"{directory}: not a directory; the directory comes before the lessons")
-    count = export(Path(directory), files, lambda line: print(line, file=sys.stderr, flush=True))
+    if args.only and not files:
+        raise UsageError("--only needs the lessons: podwire learn export DIR LESSON ... --only")
+    report = functools.partial(print, file=sys.stderr, flush=True)
+    count = export(Path(directory), files, report, only=args.only)
     serve = Command("python3 -m http.server 8000 --bind 127.0.0.1", (f"--directory={directory}",))
-    print(f"Exported {count} lessons and the playground. Publish the directory, or try it with")
+    lessons = "1 lesson" if count == 1 else f"{count} lessons"
+    print(f"Exported {lessons} and the playground. Publish the directory, or try it with")
     print(f"\n  {serve}\n\nand open http://127.0.0.1:8000/")
     return 0
 

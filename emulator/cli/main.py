@@ -209,6 +209,9 @@ def parse(
     if command and rest[:1] == ["--"]:
         # Behind an option, argparse takes no more words for an argument that may have none.
         args.argv, rest = rest[1:], []
+    elif chosen == "learn" and not any(word.startswith("-") for word in rest):
+        # For the same reason, as in "learn export site --only dns".
+        args.lessons, rest = [*args.lessons, *rest], []
     if rest:
         lacks_dashes = chosen in _COMMANDS and "--" not in arguments
         hint = "; put '--' before the command and its options" if lacks_dashes else ""

@@ -120,8 +120,8 @@ class GuidedStep:
     # A step that only observes has none.
     checks: tuple[Check, ...]
     hints: tuple[str, ...]
-    # If empty, the solution is the shell commands in the text.
-    solution: tuple[Step, ...]
+    # Commands for the learner's shell that do what the text leaves to the learner, if anything.
+    solution: str
 
 
 @dataclass(frozen=True)
@@ -209,15 +209,18 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         solution=items("solution", step),
         shortcuts=items("shortcuts", lambda value, where: _list(value, where, step), optional=True),
         explanation=_required(top, "explanation"),
-        steps=items("steps", lambda value, where: _guided(value, where, spec, step), optional=True),
+        steps=items("steps", lambda value, where: _guided(value, where, spec), optional=True),
         warnings=tuple(warnings),
     )
 
 
-def _guided(
-    value: object, where: str, spec: ClusterSpec, read_step: Callable[[object, str], Step]
-) -> GuidedStep:
+def _guided(value: object, where: str, spec: ClusterSpec) -> GuidedStep:
     fields = _fields(value, where, ("title", "text", "checks", "hints", "solution"))
+    if isinstance(fields.get("solution", None), list):
+        raise UsageError(
+            f"{where}.solution: expected the commands that the learner types, not a list; put "
+            "them in an indented block after '|'"
+        )
 
     def items(name: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
         return _list(fields.get(name, None), fields.path(name), read) if name in fields else ()
@@ -228,7 +231,7 @@ def _guided(
         _required(fields, "text"),
         items("checks", lambda value, where: _check(value, where, spec)),
         items("hints", _text),
-        items("solution", read_step),
+        _optional(fields, "solution"),
     )
 
 

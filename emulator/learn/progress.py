@@ -26,6 +26,8 @@ class Progress:
     is_solved: bool = False
     # The kind and name of each object that the learner was given, by its UID.
     objects: dict[str, str] = field(default_factory=dict)
+    # The number of completed steps of a walk-through; the hints are those of the next one.
+    step: int = 0
 
     def save(self, cluster: str) -> None:
         """Store it in the directory of ``cluster``."""

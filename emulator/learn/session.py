@@ -13,7 +13,8 @@ from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.exercise import Exercise, Result
+from podwire.emulator.learn.attempt import Attempt, Review
+from podwire.emulator.learn.exercise import Exercise
 from podwire.emulator.learn.progress import Progress
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.backends.subcommands import run_podwire_now
@@ -61,19 +62,26 @@ def remove(cluster: str) -> None:
     run_podwire_now("down", f"--name={cluster}")
 
 
-async def check(cluster: str, lesson: Lesson, given: dict[str, str]) -> tuple[list[Result], str]:
-    """See ``Exercise.review``."""
+async def check(cluster: str, lesson: Lesson, current: Progress) -> Review:
+    """Run ``Attempt.review``, and save the progress."""
     async with _exercise(cluster, lesson) as exercise:
-        return await exercise.review(given)
+        attempt = Attempt(exercise, current.objects, current.step)
+        review = await attempt.review()
+    if attempt.step != current.step:
+        current.step, current.objects, current.hints_shown = attempt.step, attempt.given, 0
+    current.is_solved = review.has_passed and current.step == len(lesson.steps)
+    current.save(cluster)
+    return review
 
 
 async def _prepare(cluster: str, lesson: Lesson, name: str) -> dict[str, str]:
     async with _exercise(cluster, lesson) as exercise:
+        attempt = Attempt(exercise)
         try:
-            await exercise.prepare()
+            await attempt.prepare()
         except PodwireError as error:
             raise PodwireError(f"{name}: {error}") from None
-        return await exercise.inventory()
+        return attempt.given
 
 
 @contextlib.asynccontextmanager

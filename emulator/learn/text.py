@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import textwrap
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, selected_cluster
 from podwire.emulator.base.fault_kinds import SUBCOMMANDS, names_of
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.learn.lesson import Apply, FaultStep, Lesson, Step
+from podwire.emulator.learn.lesson import Apply, Check, FaultStep, GuidedStep, Lesson, Step
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,18 +21,20 @@ if TYPE_CHECKING:
 DEFAULT_CLUSTER: Final = "lesson"
 # Without arguments, as in "(podwire crash)", a fault's command is only mentioned.
 _COMMAND_IN_PROSE: Final = (
-    rf"\bpodwire (?!(?:{'|'.join(names_of('link', 'process', 'action'))})[)'])"
+    rf"\bpodwire (?!(?:{'|'.join(names_of('link', 'process', 'action'))})[)'`])"
     r"(?:exec|shell|trace|diagnose|changes|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
     rf"|{'|'.join(SUBCOMMANDS)}|heal|join|stop|start|down|nodes (?:add|remove))"
     r"\b(?! --name| --help|:)"
 )
+_INDENT: Final = "  "
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")
 
 
 def in_cluster(prose: str, cluster: str) -> str:
     """Add ``--name`` to the commands in a lesson's prose, whose author cannot know the cluster.
 
-    Never apply this to text from the cluster or to a solution: see ``base/commands.py``.
+    Never apply this to text from the cluster or to the result of ``command_line``: see
+    ``base/commands.py``.
     """
     return re.sub(_COMMAND_IN_PROSE, lambda found: f"{found[0]} --name {cluster}", prose)
 
@@ -49,19 +50,57 @@ def learn_command(action: str, cluster: str) -> str:
     return f"podwire learn {action}" + ("" if is_implied else f" --name {cluster}")
 
 
+def prose(markdown: str, cluster: str, indent: str = "") -> str:
+    """Return a text of a lesson as the terminal shows it."""
+    from podwire.emulator.learn.prose.terminal import for_terminal  # the page does not have it
+
+    return in_cluster(for_terminal(markdown, indent), cluster)
+
+
 def introduction(lesson: Lesson, cluster: str) -> str:
-    """The scenario, the question, and how to continue."""
+    """The scenario, the question or the first step, and how to continue."""
+    from podwire.emulator.learn.prose.terminal import indent_commands
+
     look = f'eval "$(podwire env)"  # first: point kubectl at this cluster\n{lesson.look}'
-    goals = "\n".join(f"- {check.goal}" for check in lesson.checks)
-    actions = "\n".join(learn_command(each, cluster) for each in ("check", "hint", "stop"))
+    commands = in_cluster(indent_commands(look, _INDENT), cluster)
+    parts = [
+        f"{_heading(lesson.title, '=', cluster)}\n\n{prose(lesson.scenario, cluster)}",
+        _section("Background", prose(lesson.concept, cluster, _INDENT)),
+    ]
+    if lesson.steps:
+        parts += (
+            _section("Begin with this (without kubectl, use 'podwire kubectl')", commands),
+            guided_step(lesson, 0, cluster),
+        )
+    else:
+        task = f"{prose(lesson.question, cluster, _INDENT)}\n\n{_goals(lesson.checks, cluster)}"
+        parts += (
+            _section("Your task", task),
+            _section("Look around (without kubectl, use 'podwire kubectl')", commands),
+            _section(
+                "Check your repair, get a hint, or remove the cluster",
+                _actions(("check", "hint", "stop"), cluster),
+            ),
+        )
+    return "\n\n".join(filter(None, parts))
+
+
+def guided_step(lesson: Lesson, index: int, cluster: str) -> str:
+    """One step of a walk-through, and how to continue."""
+    step = lesson.steps[index]
+    title = f"Step {index + 1} of {len(lesson.steps)}: {step.title}"
+    if step.checks and step.hints:
+        actions = _section("Check this step, or get a hint", _actions(("check", "hint"), cluster))
+    else:
+        heading = "Check this step" if step.checks else "Continue"
+        actions = _section(heading, _actions(("check",), cluster))
     parts = (
-        f"{lesson.title}\n{'=' * len(lesson.title)}\n\n{lesson.scenario}",
-        _section("Background", lesson.concept),
-        _section("Your task", f"{lesson.question}\n\n{goals}"),
-        _section("Look around (without kubectl, use 'podwire kubectl')", look.strip()),
-        _section("Check your repair, get a hint, or remove the cluster", actions),
+        _heading(title, "-", cluster),
+        prose(step.text, cluster),
+        _section("Goals", _goals(step.checks, cluster)),
+        actions,
     )
-    return in_cluster("\n\n".join(filter(None, parts)), cluster)
+    return "\n\n".join(filter(None, parts))
 
 
 def outcome(results: Sequence[Result], lesson: Lesson) -> str:
@@ -82,14 +121,38 @@ def outcome(results: Sequence[Result], lesson: Lesson) -> str:
 
 def solution(lesson: Lesson, cluster: str) -> str:
     """The solution as commands for the learner's shell."""
-    return "\n".join(_command_line(step, cluster) for step in lesson.solution)
+    return "\n".join(command_line(step, cluster) for step in lesson.solution)
+
+
+def step_solution(step: GuidedStep, cluster: str) -> list[str]:
+    """The commands that complete a step of a walk-through; the page passes no ``cluster``."""
+    from podwire.emulator.learn.prose.commands import commands_in, split
+
+    commands = split(step.solution) or [
+        each.text for each in commands_in(step.text) if not (each.must_fail or each.is_interactive)
+    ]
+    return [in_cluster(each, cluster) if cluster else each for each in commands]
+
+
+def _heading(title: str, underline: str, cluster: str) -> str:
+    title = in_cluster(title, cluster)
+    return f"{title}\n{underline * len(title)}"
 
 
 def _section(heading: str, body: str) -> str:
-    return body and f"{heading}:\n\n{textwrap.indent(body, '  ')}"
+    return body and f"{heading}:\n\n{body}"
 
 
-def _command_line(step: Step, cluster: str) -> str:
+def _goals(checks: Sequence[Check], cluster: str) -> str:
+    return in_cluster("\n".join(f"{_INDENT}- {check.goal}" for check in checks), cluster)
+
+
+def _actions(actions: Sequence[str], cluster: str) -> str:
+    return "\n".join(_INDENT + learn_command(each, cluster) for each in actions)
+
+
+def command_line(step: Step, cluster: str) -> str:
+    """One step of a solution as a command for the learner's shell."""
     if isinstance(step, Apply):
         end = "EOF"
         while end in step.text:

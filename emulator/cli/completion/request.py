@@ -93,9 +93,9 @@ def _values(action: argparse.Action, command: str, args: argparse.Namespace) -> 
         return INCIDENTS
     if command == "learn":
         from podwire.emulator.cli.learn import ACTIONS
-        from podwire.emulator.learn.catalog import NAMES
+        from podwire.emulator.learn.catalog import BUILT_IN
 
-        return (*NAMES, *ACTIONS, "verify") if action.dest == "what" else NAMES
+        return (*BUILT_IN, *ACTIONS, "verify") if action.dest == "what" else tuple(BUILT_IN)
     if command == "images":
         from podwire.emulator.cli import images
 

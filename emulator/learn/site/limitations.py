@@ -10,6 +10,7 @@ from podwire.emulator.base.tls.support import NO_TLS
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.learn.lesson import Apply, Command
+from podwire.emulator.learn.prose.commands import commands_in
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -59,6 +60,10 @@ def check_runs_in_browser(lesson: Lesson) -> None:
 def _texts(lesson: Lesson) -> Iterator[tuple[str, str]]:
     """Yield the place and text of all that the page runs, or shows for the learner to run."""
     yield "look", lesson.look
+    for guided in lesson.steps:
+        yield from ((f"{guided.where}.text", each.text) for each in commands_in(guided.text))
+        yield from ((check.command.where, check.command.script) for check in guided.checks)
+        yield f"{guided.where}.solution", guided.solution
     checks = (check.command for check in lesson.checks)
     for step in (*lesson.setup, *lesson.fault, *checks, *lesson.solution):
         if isinstance(step, Command):

@@ -105,7 +105,11 @@ async def solve_services(page: Page) -> None:
     await page.press("Enter")
     text = await page.until("document.querySelector('.editor textarea').value", WAIT_S)
     await page.type(".editor textarea", text.replace("website", "web").replace("8080", "80"))
-    await page.press("Escape")  # keeps the changes
+    await page.press("Tab")
+    assert (await page.evaluate("document.activeElement.value")).endswith("\n  ")
+    for key in ("Escape", "Tab", "Escape"):  # leaves the text, and keeps the changes
+        await page.press(key)
+    assert await page.evaluate("document.activeElement.textContent") == "Save"
     await page.click(".editor button", "Save")
     await page.until(f"{SCREEN}.includes('edited')", WAIT_S)
     assert await check(page) == "solved"
@@ -138,6 +142,25 @@ async def solve_gossip(page: Page) -> None:
     await on_map(page, HEALTHY)
 
 
+async def begin_walkthrough(page: Page) -> None:
+    current = "document.querySelector('[aria-current=step]').innerText"
+    await page.click("#check", "Next step")
+    await page.until(f"{current}.startsWith('Step 2 of')", WAIT_S)
+    assert await check(page) == "failed"
+    # The heredoc is one button, and the shell waits for Enter after its last line.
+    await page.click("[aria-current=step] .commands button")
+    await page.until(f"{SCREEN}.trim().endsWith('EOF')", WAIT_S)
+    assert "created" not in await page.evaluate(SCREEN)
+    await page.press("Enter")
+    await page.until(f"{SCREEN}.includes('pod/web created')", WAIT_S)
+    await page.click("#check")
+    await page.until(f"{current}.startsWith('Step 3 of')", WAIT_S)
+    await page.click("#hint")
+    await page.shows("look for the line that begins with")
+    await page.click("summary")
+    await page.shows("The node records that claim")
+
+
 async def use_playground(page: Page) -> None:
     code, screen = await run(page, "curl -k https://10.3.0.1/")
     assert code == 35
@@ -168,6 +191,8 @@ async def test_a_learner_solves_several_lessons(page: Page, server: Server) -> N
         await open_task(page, "gossip")
         await solve_gossip(page)
         solved.append("#gossip")
+    await open_task(page, "flannel-tour")
+    await begin_walkthrough(page)
     await open_task(page, "playground")
     await use_playground(page)
     assert 50 < (await usage(page))[1] < 400
@@ -200,7 +225,7 @@ async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Ser
     server.replaced["worker.js"] = SOLVING_WORKER % json.dumps(f"ok    {MARKUP}")
     await page.begin_with("Object.defineProperty(window, 'localStorage', { get() { throw 1; } })")
     await page.go(server.url)
-    await page.click(".card")
+    await page.click(".card[href$='bung-1']")
     await page.click("#hint")
     await page.click("#solution")
     assert await check(page) == "solved"

@@ -10,8 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
+from podwire.emulator.learn import catalog, text
+from podwire.emulator.learn.lesson import parse
+from podwire.emulator.learn.prose.commands import commands_in
 from tests.support.harness import Podwire, wait_for
-from tests.support.lessons import EXAMPLE, example_with
+from tests.support.lessons import EXAMPLE, WALKTHROUGH, example_with
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,6 +34,38 @@ def test_a_lesson_is_failed_then_solved_with_the_printed_commands(home: Path) ->
         assert "On a real cluster" in podwire.podwire("learn", "check").out
         podwire.podwire("learn", "stop")
         assert not (home / "lesson").exists()
+    finally:
+        podwire.podwire("down")
+
+
+def test_each_check_of_a_walkthrough_completes_one_step(home: Path, tmp_path: Path) -> None:
+    path, podwire = tmp_path / "mine.yaml", Podwire(home, "steps")
+    path.write_text(WALKTHROUGH + "settle: 2s\n")
+    try:
+        assert "Step 1 of 3" in podwire.podwire("learn", str(path)).out
+        unsolved = podwire.podwire("learn", "check", check=False)
+        assert (unsolved.code, unsolved.out[:23]) == (1, "FAIL  The pod web runs.")
+        for following in ("Step 2 of 3", "Step 3 of 3", "All steps are complete"):
+            podwire.run(["sh", "-ec", podwire.podwire("learn", "solution").out])
+            assert following in podwire.podwire("learn", "check").out
+    finally:
+        podwire.podwire("down")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", catalog.WALKTHROUGHS)
+def test_a_built_in_walkthrough_works_in_the_shell_of_the_host(home: Path, name: str) -> None:
+    podwire = Podwire(home, name)
+    script = [f'eval "$(podwire env --name {name})"']
+    for step in parse(catalog.read_source(name), name).steps:
+        for each in commands_in(step.text):
+            script.append(f"if {each.text}; then exit 1; fi" if each.must_fail else each.text)
+        script += (step.solution, f"podwire learn check --name {name}")
+    try:
+        podwire.podwire("learn", name)
+        # The background pings must not keep the output open.
+        shown = text.in_cluster("\n".join(script), name).replace("/dev/null &", "/dev/null 2>&1 &")
+        assert "All steps are complete" in podwire.run(["sh", "-ec", shown], timeout_s=200).out
     finally:
         podwire.podwire("down")
 

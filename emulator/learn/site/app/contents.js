@@ -3,7 +3,7 @@
 import { h } from "./map/view/elements.js";
 import { isSolved } from "./solved.js";
 
-function card({ name, title, scenario }, index) {
+function card({ name, title, summary }, index) {
   const solved = isSolved(name);
   return h(
     "li",
@@ -13,28 +13,36 @@ function card({ name, title, scenario }, index) {
       { class: solved ? "card solved" : "card", href: `#${encodeURIComponent(name)}` },
       h("span", { class: "number", "aria-hidden": "true" }, solved ? "✓" : String(index + 1)),
       h("b", {}, title, solved && h("span", { class: "unseen" }, " (solved)")),
-      h("span", { class: "why" }, scenario),
+      h("span", { class: "why" }, summary),
     ),
   );
 }
 
+function group(title, lessons, adjective) {
+  const count = lessons.filter(({ name }) => isSolved(name)).length;
+  const progress = h("span", { class: "soft" }, `${count} of ${lessons.length} ${adjective}`);
+  if (lessons.length === 0) return [];
+  return [h("h2", {}, `${title} `, progress), h("ol", { class: "cards" }, lessons.map(card))];
+}
+
 /** Returns the elements of the list; `unknown` is a name in the URL that is not a lesson. */
 export function contentsView({ lessons, networks }, unknown) {
-  const count = lessons.filter(({ name }) => isSolved(name)).length;
+  const walkthroughs = lessons.filter(({ steps }) => steps);
+  const repairs = lessons.filter(({ steps }) => !steps);
   const playground = (network) =>
     h("a", { class: "button", href: `#playground/${network}` }, network);
   return [
-    h("h1", {}, "Repair a broken Kubernetes network"),
+    h("h1", {}, "Explore and repair a Kubernetes network"),
     h(
       "p",
       { class: "lead" },
-      "Each lesson starts an emulated cluster in this tab and breaks it. Find the cause with " +
+      "Each lesson starts an emulated cluster in this tab. Examine it with " +
         "kubectl, ip, iptables and tcpdump while a live map shows the packets. " +
         "There is nothing to install, and nothing that you type leaves your browser.",
     ),
     unknown && h("p", { class: "notice bad", role: "alert" }, `There is no lesson “${unknown}”.`),
-    h("h2", {}, "Lessons ", h("span", { class: "soft" }, `${count} of ${lessons.length} solved`)),
-    h("ol", { class: "cards" }, lessons.map(card)),
+    ...group("Walk through a working cluster", walkthroughs, "completed"),
+    ...group("Repair a broken cluster", repairs, "solved"),
     h(
       "h2",
       {},

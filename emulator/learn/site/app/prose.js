@@ -1,8 +1,7 @@
-// Lays out a lesson's plain text: it joins wrapped lines, and indented lines are commands.
+// Builds a lesson's text from the elements that the export made of its Markdown; see
+// emulator/learn/prose/elements.py. Nothing is parsed here.
 
 import { h } from "./map/view/elements.js";
-
-const LIST_ITEM = /^([-*]|\d+[.)]) /;
 
 /** Returns a block of commands; a click on one calls `onType` with it. */
 export function commandBlock(commands, onType) {
@@ -12,27 +11,15 @@ export function commandBlock(commands, onType) {
       { type: "button", title: "Type in the terminal", onclick: () => onType(text) },
       text,
     );
-  return h("div", { class: "commands" }, commands.filter((text) => text.trim()).map(button));
+  return h("div", { class: "commands" }, commands.map(button));
 }
 
-/** Whether a line belongs to the block of the line before it. */
-function continues({ indent, lines }, line) {
-  const own = line.search(/\S/);
-  if (indent > 0) return own >= indent;
-  return own >= 0 && !LIST_ITEM.test(line) && (own === 0 || LIST_ITEM.test(lines[0]));
-}
-
-/** Returns the paragraphs and command blocks of a text. */
-export function prose(text, onType) {
-  const blocks = [];
-  for (const line of text.split("\n")) {
-    const last = blocks.at(-1);
-    if (last && last.indent >= 0 && continues(last, line)) last.lines.push(line.slice(last.indent));
-    else blocks.push({ indent: line.search(/\S/), lines: [line.trimStart()] });
-  }
-  return blocks
-    .filter(({ indent }) => indent >= 0)
-    .map(({ indent, lines }) =>
-      indent ? commandBlock(lines, onType) : h("p", {}, lines.join(" ")),
-    );
+/** Returns a text; a click on a command calls `onType` with it. */
+export function prose(elements, onType) {
+  const build = (element) => {
+    if (typeof element === "string") return element;
+    if (element.commands) return commandBlock(element.commands, onType);
+    return h(element.tag, element.attributes, element.children.map(build));
+  };
+  return h("div", { class: "prose" }, elements.map(build));
 }

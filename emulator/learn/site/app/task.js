@@ -1,11 +1,16 @@
 // The text and the buttons of a lesson or of the playground.
 
-import { h, setText } from "./map/view/elements.js";
+import { Feedback, report, section } from "./feedback.js";
+import { h } from "./map/view/elements.js";
 import { commandBlock, prose } from "./prose.js";
 import { markSolved } from "./solved.js";
+import { Steps } from "./steps.js";
 
 /**
- * @typedef {{type: (command: string) => void, check: () => void}} Actions
+ * @typedef {object} Actions
+ * @property {(command: string) => void} type
+ * @property {() => void} check Leads to `onChecked`.
+ * @property {(what: "hint" | "solution") => void} reveal Leads to `onRevealed`.
  *
  * @typedef {object} Task
  * @property {string} title
@@ -13,7 +18,8 @@ import { markSolved } from "./solved.js";
  * @property {HTMLElement} text
  * @property {HTMLElement[]} buttons
  * @property {(isRunning: boolean) => void} [onRunning]
- * @property {(result: {solved: boolean, text: string}) => void} [onChecked]
+ * @property {(result: {solved: boolean, text: string, step?: number}) => void} [onChecked]
+ * @property {(message: {what: string}) => void} [onRevealed]
  */
 
 const PLAYGROUND_EXAMPLES = {
@@ -27,62 +33,27 @@ const PLAYGROUND_EXAMPLES = {
   "Break it and repair it": ["podwire cut node-0 node-1", "podwire diagnose", "podwire heal"],
 };
 
-const section = (title, ...children) => h("section", {}, h("h2", {}, title), children);
-const button = (id, text, onclick) => h("button", { type: "button", id, onclick }, text);
-
-/** Scrolls the task's text, but not the window, to one of its parts. */
-function reveal(element) {
-  element.closest(".task-text").scrollTo({ top: element.offsetTop - 12 });
-}
-
-const MARKS = { ok: "✓", FAIL: "✕", wait: "…" };
-
-/** Returns a check's report, in which each goal's line starts with "ok", "FAIL" or "wait". */
-function report(text) {
-  const row = (line) => {
-    const [, status, rest = line] = line.match(/^(ok|FAIL|wait) +(.*)/) ?? [];
-    const mark = status && h("span", { role: "img", "aria-label": status }, MARKS[status]);
-    return h(
-      "p",
-      { "data-status": status ?? (line.startsWith(" ") && "detail") },
-      mark,
-      rest.trim(),
-    );
-  };
-  return text.split("\n").filter(Boolean).map(row);
-}
-
-function hintButton({ hints }, add, type) {
-  let shown = 0;
-  const element = button("hint", "Hint", () => {
-    add(section(`Hint ${shown + 1} of ${hints.length}`, prose(hints[shown], type)));
-    setText(element, ++shown < hints.length ? "Next hint" : "No more hints");
-    element.disabled = shown === hints.length;
-  });
-  return element;
+function repairText(lesson, type) {
+  const goals = lesson.goals.map((goal) => h("li", {}, goal));
+  return [
+    section("Your task", prose(lesson.question, type), h("ul", {}, goals)),
+    lesson.look.length > 0 && section("Look around", commandBlock(lesson.look, type)),
+  ];
 }
 
 /** @type {(lesson: any, next: any, actions: Actions) => Task} */
-export function lessonTask(lesson, next, { type, check }) {
-  const extras = h("div", { class: "extras", "aria-live": "polite" });
-  const add = (element) => {
-    extras.append(element);
-    reveal(element);
+export function lessonTask(lesson, next, actions) {
+  const { type } = actions;
+  const feedback = new Feedback(actions, lesson.steps ? "Solution" : "One possible repair");
+  const steps = lesson.steps && new Steps(lesson.steps, feedback, type);
+  if (!steps) feedback.begin(lesson);
+  const conclude = (text) => {
+    markSolved(lesson.name);
+    const href = `#${encodeURIComponent(next?.name ?? "")}`;
+    const link = h("a", { href }, next ? `Next lesson: ${next.title}` : "All lessons");
+    const parts = [report(text), prose(lesson.explanation, type), h("p", {}, link)];
+    feedback.showResult("solved", steps ? "All steps are complete" : "Solved", parts);
   };
-  const solution = section("One possible repair", commandBlock(lesson.solution, type));
-  const result = h("section", { id: "result" });
-  const showResult = (state, title, ...children) => {
-    result.dataset.state = state;
-    result.replaceChildren(h("h2", {}, title), h("div", {}, children));
-    add(result);
-  };
-  const checkButton = button("check", "Check", () => {
-    checkButton.disabled = true;
-    showResult("checking", "Checking…", h("p", {}, "Real requests are testing each goal."));
-    check();
-  });
-  checkButton.className = "main";
-  const goals = lesson.goals.map((goal) => h("li", {}, goal));
   return {
     title: lesson.title,
     start: { name: lesson.name, lesson: lesson.source },
@@ -90,33 +61,22 @@ export function lessonTask(lesson, next, { type, check }) {
       "div",
       {},
       prose(lesson.scenario, type),
-      section("Your task", prose(lesson.question, type), h("ul", {}, goals)),
-      lesson.look && section("Look around", commandBlock(lesson.look.split("\n"), type)),
-      lesson.concept && section("Background", prose(lesson.concept, type)),
-      extras,
+      !steps && repairText(lesson, type),
+      lesson.concept.length > 0 && section("Background", prose(lesson.concept, type)),
+      steps?.element,
+      feedback.element,
     ),
-    buttons: [
-      checkButton,
-      hintButton(lesson, add, type),
-      button("solution", "Solution", () => add(solution)),
-    ],
-    onRunning(isRunning) {
-      checkButton.disabled = !isRunning;
-      result.remove();
-    },
-    onChecked({ solved, text }) {
-      checkButton.disabled = false;
-      if (!solved) return showResult("failed", "Not solved yet", report(text));
-      markSolved(lesson.name);
-      const href = `#${encodeURIComponent(next?.name ?? "")}`;
-      const link = h("a", { href }, next ? `Next lesson: ${next.title}` : "All lessons");
-      showResult(
-        "solved",
-        "Solved",
-        report(text),
-        prose(lesson.explanation, type),
-        h("p", {}, link),
-      );
+    buttons: feedback.buttons,
+    onRunning: (isRunning) => feedback.onRunning(isRunning),
+    onRevealed: (message) => feedback.onRevealed(message),
+    onChecked({ solved, text, step = 0 }) {
+      const hasAdvanced = steps && step > steps.completed;
+      if (hasAdvanced) steps.advanceTo(step);
+      if (solved) conclude(text);
+      // The verdict of a replay can complete some steps and fail at a later one.
+      else if (!hasAdvanced || /^FAIL /m.test(text)) {
+        feedback.showResult("failed", "Not solved yet", report(text));
+      }
     },
   };
 }

@@ -72,6 +72,7 @@ export class Workspace {
     const task = createTask({
       type: this.#terminal.type,
       check: () => this.#cluster.send("check"),
+      reveal: (what) => this.#task?.onRevealed?.({ what }),
     });
     [this.#name, this.#task] = [name, task];
     this.#text.replaceChildren(task.text);

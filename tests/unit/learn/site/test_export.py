@@ -58,8 +58,18 @@ def test_own_lessons_come_first(here: Path, capsys: pytest.CaptureFixture[str]) 
     (serve,) = [line for line in capsys.readouterr().out.splitlines() if "http.server" in line]
     assert shlex.split(serve)[-3:] == ["--bind", "127.0.0.1", "--directory=my site's $HOME/www"]
     lessons = json.loads((here / "my site's $HOME/www/lessons.json").read_text())["lessons"]
-    assert [each["name"] for each in lessons] == ["week-1", *catalog.NAMES]
+    assert [each["name"] for each in lessons] == ["week-1", *catalog.BUILT_IN]
     assert lessons[0]["solution"] == ["podwire exec node-1 -- sysctl -w net.ipv4.ip_forward=1"]
+
+
+def test_only_the_chosen_lessons_are_exported_with_their_images(here: Path) -> None:
+    write(here, {"own/dns.yaml": example_with(concept="![a](<my figures/b.svg>)")})
+    write(here, {"own/my figures/b.svg": "<svg/>"})
+    assert main(["learn", "export", "--only", "site", "overlay", "own/dns.yaml"]) == 0
+    lessons = json.loads((here / "site/lessons.json").read_text())["lessons"]
+    assert [each["name"] for each in lessons] == ["overlay", "dns"]
+    (image,) = lessons[1]["concept"][0]["children"]
+    assert (here / "site" / image["attributes"]["src"]).read_text() == "<svg/>"
 
 
 @pytest.mark.parametrize(
@@ -72,7 +82,12 @@ def test_own_lessons_come_first(here: Path, capsys: pytest.CaptureFixture[str]) 
         ("missing.yaml", "missing.yaml: not a directory"),
         ("more", "more: not empty, and not an earlier export"),
         ("site missing.yaml", "missing.yaml: No such file"),
-        ("site overlay", "overlay: every export has the built-in lessons"),
+        ("site overlay", "overlay: without --only, every export has the built-in lessons"),
+        ("site --only", "--only needs the lessons"),
+        ("site --only dns dns", "dns: the name 'dns' is already used by dns; name each lesson"),
+        ("site --only overlya", "did you mean 'overlay'?"),
+        ("site missing-image.yaml", "missing-image.yaml: image 'b.png': no such file"),
+        ("site more/outside.yaml", "image '../a.png': outside the lesson's directory"),
         ("site a.yaml more/A.yml", "more/A.yml: the name 'a' is already used by a.yaml"),
         ("site DNS.yaml", "DNS.yaml: the name 'dns' is already used by a built-in lesson"),
         ("site playground.yaml", "is already used by the playground"),
@@ -88,6 +103,8 @@ def test_bad_input_writes_nothing(
     write(here, dict.fromkeys(valid, EXAMPLE))
     tls = example_with(fault=[{"node": "node-0", "run": "curl https://web"}])
     write(here, {"bad.yaml": example_with(title=None), "tls.yaml": tls})
+    write(here, {"missing-image.yaml": example_with(concept="![](b.png)"), "a.png": ""})
+    write(here, {"more/outside.yaml": example_with(concept="![](../a.png)")})
     before = snapshot(here)
     assert main(["learn", "export", *arguments.split()]) == 2
     assert message in capsys.readouterr().err
