@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack_connector import Dialer
+    from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import PulledImage
 
@@ -109,6 +110,8 @@ class KubeletConfig:
     run_speaker: Program | None = None
     # Returns the node's metrics, which /metrics serves with the kubelet's.
     node_metrics: Callable[[], Iterable[Metric]] = tuple
+    # Returns the node's shell for some streams, which ``chroot`` enters.
+    node_shell: Callable[..., ShellContext] | None = None
 
     @property
     def node_ips(self) -> tuple[str, ...]:

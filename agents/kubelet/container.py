@@ -144,6 +144,8 @@ class Container:
     pid: int = 0
     watches: ClusterWatches | None = None
     run_speaker: Program | None = None
+    # Only in the node's network namespace; see ``KubeletConfig``.
+    node_shell: Callable[..., ShellContext] | None = None
     # Records an Event about something that is not emulated.
     warn: Callable[[str], None] = lambda text: None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
@@ -216,9 +218,27 @@ class Container:
         programs = {name: self._command(each) for name, each in self.image.programs.items()}
         return image_commands(
             (self.image.style, self.image.short_name),
-            {**programs, **self.image.commands},
+            {**self._chroot(), **programs, **self.image.commands},
             self.installed,
         )
+
+    def _chroot(self) -> dict[str, Command]:
+        """Return ``chroot`` if the container has a shell, and may write to the node's root."""
+        node_shell = self.node_shell
+        roots = [
+            path
+            for path, volume, sub_path, is_read_only in self.files.mounts()
+            if volume.host_path == sub_path == "/" and not is_read_only
+        ]
+        if node_shell is None or not roots or not self.image.style:
+            return {}
+
+        async def run(ctx: ShellContext, argv: list[str]) -> int:
+            from podwire.agents.kubelet.chroot import chroot
+
+            return await chroot(node_shell, roots, ctx, argv)
+
+        return {"chroot": Command(run, usage="chroot NEWROOT [COMMAND [ARG]...]")}
 
     def _command(self, program: Program) -> Command:
         """A program as a command, for ``sh -c "… && nginx"``."""

@@ -324,6 +324,7 @@ class PodWorker:
             tools=node.config.tools,
             watches=node.watches,
             run_speaker=node.config.run_speaker if self.pod.host_network else None,
+            node_shell=node.config.node_shell if self.pod.host_network else None,
             warn=lambda text: self._event("Warning", NOT_EMULATED, text, spec),
         )
         events = node.config.behavior.events

@@ -42,7 +42,7 @@ class Node:
         self.platform = platform
         self.kernel = boot(config, env, platform.mtu)
         self.uplink = Uplink(config, env, platform, self.kernel)
-        self.services = Services(config, env, platform, self.kernel, self.uplink)
+        self.services = Services(config, env, platform, self.kernel, self.uplink, self.shell)
         commands = NodeCommands(self.shell, config.era.tools)
         self._ssh = SshServer(commands, config.kubelet_token, env.log, login_of(config).user)
         handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.image import PulledImage
 
@@ -66,8 +67,15 @@ class Services:
     """The daemons of one node; without a kubelet, only a router has one."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, platform: Platform, kernel: Kernel, uplink: Uplink
+        self,
+        config: NodeConfig,
+        env: RoleEnv,
+        platform: Platform,
+        kernel: Kernel,
+        uplink: Uplink,
+        shell: Callable[..., ShellContext],
     ) -> None:
+        self._shell = shell
         self.config = config
         self._env = env
         self._platform = platform
@@ -372,6 +380,7 @@ class Services:
             node_metrics=self._metrics,
             system_image=self._system_image,
             run_speaker=self._run_speaker_container,
+            node_shell=self._shell,
         )
         # The containers are tasks of the kubelet, so a fault only closes its gate.
         env = self.units[KUBELET].attach(self._daemon_env("kubelet"))

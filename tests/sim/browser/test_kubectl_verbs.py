@@ -65,3 +65,31 @@ def test_debug_reports_why_it_waits_and_events_can_be_watched(page: Page) -> Non
     assert page.output.count("LAST SEEN") == 1
     assert "Normal" not in page.output
     page.type("\x03")
+
+
+def test_chroot_enters_the_node_that_is_debugged(page: Page) -> None:
+    page.type("kubectl debug node/node-1 -it --image=busybox\r", "/ # $")
+    for line, text in (
+        ("chroot /tmp", "only the node's root is emulated; use /host"),
+        ("chroot /nosuch", "No such file or directory"),
+        ("chroot /host systemctl is-active kubelet", "\nactive\n"),
+    ):
+        assert text in page.type(f"{line}\r", r"\n/ # $")
+    page.type("chroot /host\r")
+    assert " debugger " in page.type("touch /tmp/mark; crictl ps\r")
+    page.type("exit\r", "/ # $")
+    assert "\nmark\n" in page.type("ls /host/tmp\r", r"\n/ # $")
+    page.type("exit\r")
+
+
+@pytest.mark.parametrize(
+    ("custom", "text"),
+    [
+        ("securityContext: {runAsUser: 7}", "Operation not permitted"),
+        ("volumeMounts: [{name: host-root, mountPath: /host, readOnly: true}]", "not found"),
+    ],
+)
+def test_chroot_needs_root_and_a_writable_mount(page: Page, custom: str, text: str) -> None:
+    page.run(f"echo '{custom}' > /tmp/custom")
+    debug = "kubectl debug node/node-1 --attach --image=busybox --custom=/tmp/custom"
+    assert text in page.run(f"{debug} -- sh -c 'chroot /host true'")[1]
