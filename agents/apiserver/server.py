@@ -60,6 +60,8 @@ if TYPE_CHECKING:
 MAX_STALL_S: Final = 0.25
 # What system:public-info-viewer may read.
 _PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
+# For ``kubectl auth can-i --as``, whose "yes" would otherwise seem to confirm a binding.
+_WITHOUT_RBAC: Final = "this cluster runs without RBAC, so every user may do everything"
 _GET_ANYTHING: Final = {"verb": "get", "group": "*", "resource": "*"}
 _STREAMS: Final = ("log", "exec", "attach", "portforward")
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
@@ -322,6 +324,9 @@ class ApiServer:
         serving = self._counts.measure(labels_of(call), self._call(call, rest[3:]))
         if resource.deprecation and request.wants_warnings:
             return await self._with_warning(serving, resource.deprecation)
+        is_review = self._gate is None and group == "authorization.k8s.io"
+        if is_review and "Impersonate-User" in request.headers:
+            return await self._with_warning(serving, _WITHOUT_RBAC)
         return await serving
 
     async def _with_warning(
