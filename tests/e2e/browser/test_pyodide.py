@@ -48,6 +48,13 @@ for token in $T ${T}A $(echo $T | sed 's/[.]e/.f/'); do
   kubectl exec tools -- curl -s -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $token" \
     http://10.3.0.1:443/api/v1/namespaces/default/pods/tools
 done"""
+# These need the OpenAPI documents, tarfile and difflib.
+KUBECTL = """
+kubectl explain svc.spec.type | grep FIELD
+echo copied > /tmp/a; kubectl cp /tmp/a tools:/tmp/b; kubectl cp tools:tmp/b /tmp/c; cat /tmp/c
+kubectl create cm new --dry-run=client -o yaml | kubectl diff -f - | grep '+kind'
+kubectl debug tools -q --attach --image=busybox -- hostname
+kubectl auth can-i get pods --as=jane"""
 
 SLOW_PATTERN = f"echo {'a' * 40} | grep -E '(a*)*b'"
 TEXTS = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
@@ -97,7 +104,7 @@ def results(site: Path) -> Results:
     returned = in_pyodide(
         site,
         ["lesson_transcript", LESSON],
-        ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, SLOW_PATTERN]],
+        ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, SLOW_PATTERN, KUBECTL]],
         ["encryption"],
         ["regexps", go_patterns(), TEXTS],
     )
@@ -143,7 +150,7 @@ def test_errors_are_the_same_as_on_linux(site: Path) -> None:
 
 
 def test_what_the_browser_lacks_is_named_and_the_rest_works(results: Results) -> None:
-    *failures, tokens, grep = results.commands
+    *failures, tokens, grep, _ = results.commands
     for output in failures:
         assert NO_TLS.lower() in output.lower()
         assert not output.endswith("[0]")
@@ -152,6 +159,11 @@ def test_what_the_browser_lacks_is_named_and_the_rest_works(results: Results) ->
     assert results.encryption == [
         f"{x} is not available in the browser" for x in ("cryptography", "encryption")
     ]
+
+
+def test_kubectl_has_what_its_commands_need(results: Results) -> None:
+    expected = "FIELD: type <string>\ncopied\n+kind: ConfigMap\ntools\nno\n"
+    assert expected in results.commands[-1]
 
 
 def test_go_regular_expressions_match_as_on_linux(results: Results) -> None:

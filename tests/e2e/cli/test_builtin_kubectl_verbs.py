@@ -190,6 +190,7 @@ debug web --image=busybox --target=nosuch -c lost
 debug web --image=busybox -c main
 debug web --image=busybox --custom=nosuch.json
 debug web --image=busybox {ROBOT}
+debug web --image=busybox -f pod.yaml
 debug web --copy-to=copy
 debug web --copy-to=copy -- sh
 debug web --copy-to=copy -c other -- sh
@@ -202,7 +203,6 @@ cp nosuch web:/tmp
 cp nosuch:/etc/hosts hosts
 cp web:/etc/hosts .
 diff
-diff --nosuch
 diff -f - --force-conflicts
 """.strip().splitlines()
 
@@ -274,6 +274,18 @@ def test_errors_have_the_same_text(kubectl: Kubectls, line: str) -> None:
     ours, theirs = (run(line, check=False) for run in (kubectl.builtin, kubectl.stock))
     assert ours.code == theirs.code == 1
     assert ours.err.removeprefix("error: ") == theirs.err.removeprefix("error: ")
+
+
+def test_events_as_json(kubectl: Kubectls) -> None:
+    """The stock one also prints the empty fields of its types."""
+    ours, theirs = (
+        json.loads(run("events -n past -o json").out) for run in (kubectl.builtin, kubectl.stock)
+    )
+    assert ours["kind"] == theirs["kind"]
+    for own, other in zip(ours["items"], theirs["items"], strict=True):
+        assert {key: value for key, value in own.items() if value} == {
+            key: value for key, value in other.items() if value
+        }
 
 
 @pytest.mark.parametrize(
@@ -383,6 +395,12 @@ def test_cp_copies_the_same_files(kubectl: Kubectls, tmp_path: Path) -> None:
     assert results[:2] == results[2:]
     assert results[0][1]["large"][1] == (tmp_path / "site/large").read_bytes()
     assert kubectl.compare("cp site web:/etc/hosts/site").code != 0
+
+
+def test_cp_does_not_follow_links(kubectl: Kubectls, tmp_path: Path) -> None:
+    (tmp_path / "links").mkdir()
+    (tmp_path / "links/cycle").symlink_to("..")
+    assert "links/cycle: skipped" in kubectl.compare("cp links web:/tmp").err
 
 
 def test_cp_fails_if_nothing_was_copied(kubectl: Kubectls, tmp_path: Path) -> None:

@@ -32,6 +32,7 @@ def page() -> Iterator[Page]:
         ("events --for pod/web", 0, "Pod/web   Started container web"),
         ("auth whoami --as=jane --as-group=a", 0, "jane\nGroups      [a system:authenticated]"),
         ("auth can-i get pods --as-group=a", 1, "--as-group requires --as"),
+        ("auth can-i get pods --as=jane", 0, "Warning: this cluster runs without RBAC"),
         ("auth reconcile", 1, "reconcile"),
         ("create cm new --dry-run=client -o yaml | kubectl diff -f -", 1, "\n+  name: new\n"),
         ("debug web --attach --image=busybox -- wget -qO- localhost", 0, "Welcome to nginx!"),
@@ -55,6 +56,7 @@ def test_debug_opens_a_shell_that_sees_the_target(page: Page) -> None:
     assert "nginx -g daemon off" in page.type("ps\r", r"ps\n/ # $")
     assert "Session ended, the ephemeral container" in page.type("exit\r")
     assert "shell (ephem)" in page.run("kubectl exec web -- true")[1]
+    assert "choose another name" in page.run("kubectl debug web --image=busybox -c shell")[1]
 
 
 def test_debug_reports_why_it_waits_and_events_can_be_watched(page: Page) -> None:

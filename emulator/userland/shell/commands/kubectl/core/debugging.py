@@ -88,6 +88,8 @@ def validate(args: Arguments, custom: Object) -> None:
         _validate_image(image, "")
     if not args.words and not args.all("filename"):
         raise UsageError("NAME or filename is required for debug")
+    if args.words and args.all("filename"):
+        raise UsageError("resource/name arguments cannot be provided when a path is specified")
     if (policy := args.text("image-pull-policy")) not in ("", "Always", "IfNotPresent", "Never"):
         raise UsageError(f"invalid image pull policy: {policy}")
     for name, each in images.items():

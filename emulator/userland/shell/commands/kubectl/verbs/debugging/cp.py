@@ -132,6 +132,8 @@ async def _save(ctx: Machine, path: str, reader: ArchiveReader) -> None:
 
 def _make_directories(ctx: Machine, path: str) -> None:
     if path and not ctx.files.is_dir(path):
+        if ctx.files.exists(path):
+            raise UsageError(f"mkdir {path}: not a directory")
         _make_directories(ctx, posixpath.dirname(path))
         ctx.files.make_dir(path)
 

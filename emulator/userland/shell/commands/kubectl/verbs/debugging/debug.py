@@ -109,6 +109,12 @@ def _container_name(kube: Session) -> str:
 
 async def _add_ephemeral(kube: Session, pod: Object, custom: Object) -> tuple[Object, str]:
     name = _container_name(kube)
+    # The server would accept an equal container, and start nothing.
+    if _is_ephemeral(pod, name):
+        raise UsageError(
+            f'pod "{name_of(pod)}" already has the ephemeral container "{name}", which cannot be '
+            "changed or restarted; choose another name"
+        )
     container = debugging.ephemeral_container(kube.args, name, custom)
     if debugging.lacks_root(pod, container):
         kube.ctx.err(NON_ROOT_WARNING)
@@ -164,7 +170,7 @@ async def _attach(kube: Session, pod: Object, container: str) -> None:
         await print_log(kube, pod, container, {})
     if kube.args.on("tty"):
         command = f"'kubectl attach {name_of(pod)} -c {container} -n {namespace} -i -t'"
-        if any(each["name"] == container for each in items(pod, "spec", "ephemeralContainers")):
+        if _is_ephemeral(pod, container):
             _inform(
                 kube,
                 "Session ended, the ephemeral container will not be restarted but may be "
@@ -199,6 +205,10 @@ async def _until_started(kube: Session, pod: Object, container: str) -> bool:
                     reported = message
         # The server has ended the watch; a new one would not report a deletion in between.
         await kube.request("GET", f"{path}/{name_of(pod)}")
+
+
+def _is_ephemeral(pod: Object, container: str) -> bool:
+    return any(each["name"] == container for each in items(pod, "spec", "ephemeralContainers"))
 
 
 def _state_of(pod: Object, container: str) -> Object:
