@@ -11,7 +11,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from markdown_it import MarkdownIt
-from markdown_it.rules_block import paragraph
+from markdown_it.rules_block import lheading, paragraph
 from markdown_it.tree import SyntaxTreeNode
 
 if TYPE_CHECKING:
@@ -86,7 +86,8 @@ def _paragraph_before_commands(state: StateBlock, start: int, end: int, silent: 
             break
         if _starts_commands(state, line):
             line_max, state.lineMax = state.lineMax, line
-            paragraph(state, start, line, silent)
+            if not lheading(state, start, line, silent):
+                paragraph(state, start, line, silent)
             state.lineMax = line_max
             return True
     return False

@@ -75,7 +75,7 @@ class Entries:
         def prose(markdown: str) -> list[Element]:
             return elements(markdown, lambda url: self._add_image(url, Path(file).parent))
 
-        shared = {
+        shared: dict[str, object] = {
             "title": lesson.title,
             "summary": summary(lesson.scenario),
             "scenario": prose(lesson.scenario),

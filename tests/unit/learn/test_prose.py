@@ -54,6 +54,7 @@ def outline(markdown: str) -> str:
         ("```yaml\na: 1\nb: 2\n```\n```\nls\n```", "pre(a: 1\nb: 2)pre(ls)"),
         # The plain text of earlier releases.
         ("a\nb:\n  ls\n  pwd\nc", "p(a b:)$[ls]$[pwd]p(c)"),
+        ("a\n===\nb:\n  ls", "h3(a)p(b:)$[ls]"),
         ("a:\n      ls\n\n  # b\n  echo it's\n  pwd", "p(a:)$[ls]$[# b]$[echo it's]$[pwd]"),
         ("a:\n  cat <<E\n  - b\n  ---\n  E", "p(a:)$[cat <<E\n- b\n---\nE]"),
     ],
