@@ -14,10 +14,10 @@ from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.go.templates.execution import render
 from podwire.emulator.host.oci.core.references import familiar_repository, names_image
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.context import whole_number
-from podwire.emulator.userland.shell.gotemplate import render
 from podwire.emulator.userland.shell.options import OptionError, no_effect, not_emulated
 
 if TYPE_CHECKING:

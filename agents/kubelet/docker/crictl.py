@@ -15,10 +15,10 @@ from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.regexp import compile_regexp
+from podwire.emulator.base.go.templates.execution import render
 from podwire.emulator.kube.client.meta import format_time
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
 from podwire.emulator.userland.shell.context import whole_number
-from podwire.emulator.userland.shell.gotemplate import render
 from podwire.emulator.userland.shell.options import OptionError, not_emulated
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from podwire.agents.kubelet.docker.core import listing
 from podwire.agents.kubelet.docker.core.inspection import document
 from podwire.agents.kubelet.docker.core.record import DockerContainer, docker_name, find
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.gotemplate import render
+from podwire.emulator.base.go.templates.execution import render
 
 NOW = 1_491_500_000.0
 FRONTEND = DockerContainer(
