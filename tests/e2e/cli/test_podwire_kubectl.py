@@ -243,6 +243,29 @@ def test_the_built_in_one_reads_the_flags_of_writes(cluster: Podwire) -> None:
     assert "timed out waiting for the condition on configmaps/flags" in timed_out.err
 
 
+def test_the_built_in_one_prints_and_follows_the_logs_of_selected_pods(cluster: Podwire) -> None:
+    run = functools.partial(kubectl, cluster, "--builtin")
+    for name in ("a", "b"):
+        script = f"seq 11; echo {name}; sleep 1d"
+        run("run", f"log-{name}", "--image=busybox", "-l", "app=log", "--", "sh", "-c", script)
+    run("wait", "--for=condition=Ready", "pod", "-l", "app=log", "--timeout=50s")
+    follow = ("--builtin", "logs", "-l", "app=log", "--follow")
+    with started(cluster, *follow, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        unseen = {"a\n", "b\n"}
+        while unseen and (line := process.stdout.readline()):
+            unseen.discard(line)
+    assert not unseen
+    assert len(run("logs", "-l", "app=log").out.split()) == 2 * 10
+    assert len(run("logs", "-l", "app=log", "--tail=-1").out.split()) == 2 * 12
+
+
+def test_the_built_in_one_removes_an_attached_pod_and_its_service(cluster: Podwire) -> None:
+    line = "run once --image=busybox --restart=Never -iq --rm --expose --port=80 echo hello"
+    assert kubectl(cluster, "--builtin", *line.split(), stdin="").out == "hello\n"
+    assert kubectl(cluster, "--builtin", "get", "svc/once", "--ignore-not-found").out == ""
+
+
 def test_the_curl_image_runs_a_command_or_curl(cluster: Podwire) -> None:
     run = functools.partial(kubectl, cluster, "--builtin")
     run("run", "cl", "--image=curlimages/curl", "--", "sh", "-c", "echo started; sleep 1d")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.manifests.collector import Collector
@@ -28,6 +28,14 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
     from podwire.emulator.userland.shell.context import ShellContext
 
+# This must work in a browser too, where there is no host to run kubectl on.
+_WITHOUT_DOWNLOAD: Final = (
+    "Open the URL in a browser and copy the manifest. Then paste it into a file ('vi app.yaml') "
+    "and pass that to -f, or paste it between these lines:\n"
+    "  kubectl apply -f - <<'EOF'\n"
+    "  EOF"
+)
+
 
 async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
     """Each object with its kind and the name of its file; raises UsageError."""
@@ -44,7 +52,7 @@ async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
                 raise UsageError(f"error parsing {error}") from None
             for obj in objects:
                 kind = of_object(kinds, obj, file)
-                if kind.resource.namespaced:
+                if kind.resource.namespaced and not kube.args.on("local"):
                     _set_namespace(kube, obj)
                 found.append((kind, obj, file))
     if not found:
@@ -119,10 +127,13 @@ async def download_in_cluster(ctx: ShellContext, address: str) -> bytes:
     except ResolveError:
         raise UsageError(
             f'Get "{address}": dial tcp: lookup {url.host}: no such host. Emulated machines have '
-            "no internet access; run 'kubectl apply -f' on the host to read this URL"
+            f"no internet access.\n{_WITHOUT_DOWNLOAD}"
         ) from None
     if url.scheme != "http":
-        raise UsageError(f'unable to read URL "{address}": the built-in kubectl supports only http')
+        raise UsageError(
+            f'unable to read URL "{address}": the built-in kubectl supports only http.\n'
+            f"{_WITHOUT_DOWNLOAD}"
+        )
     try:
         async with Exchange(ctx.network, ip, url.port) as exchange:
             await exchange.connect()

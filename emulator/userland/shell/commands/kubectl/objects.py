@@ -38,10 +38,15 @@ async def read_selected(
     found: list[tuple[Kind, Object]] = []
     if kube.args.options.get("filename"):
         for kind, obj, _ in await read_objects(kube):
+            if kube.args.on("local"):
+                found.append((kind, obj))
+                continue
             namespace = obj["metadata"].get("namespace") or kube.namespace
             path = kind.resource.path(namespace, obj["metadata"]["name"])
             found.append((kind, await kube.request("GET", path)))
         return found
+    if kube.args.on("local"):
+        raise UsageError("you must specify resources by --filename when --local is set.")
     if not names:
         raise UsageError("You must provide one or more resources by argument or filename.")
     for kind, chosen in await kube.select(names):
@@ -49,16 +54,19 @@ async def read_selected(
         for name in chosen:
             obj = await kube.request("GET", resource.path(kube.namespace, name))
             found.append((kind, obj))
-        if chosen:
-            continue
-        selector = ",".join(kube.args.all("selector"))
-        if not selector and not kube.args.on("all"):
-            raise UsageError("resource(s) were provided, but no name was specified")
-        found += [
-            (kind, {"apiVersion": resource.api_version, "kind": resource.kind, **item})
-            for item in await kube.list_objects(resource, kube.namespace, labels=selector)
-        ]
+        if not chosen:
+            found += [(kind, obj) for obj in await list_selected(kube, kind)]
     return found
+
+
+async def list_selected(kube: Session, kind: Kind) -> list[Object]:
+    """List the objects of a kind that ``--all`` or the selectors choose; raise UsageError."""
+    args, resource = kube.args, kind.resource
+    labels, fields = ",".join(args.all("selector")), ",".join(args.all("field-selector"))
+    if not (labels or fields or args.on("all")):
+        raise UsageError("resource(s) were provided, but no name was specified")
+    listed = await kube.list_objects(resource, kube.namespace, labels=labels, fields=fields)
+    return [{"apiVersion": resource.api_version, "kind": resource.kind, **item} for item in listed]
 
 
 async def patch_object(

@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.kube.client.rest import RestClient
@@ -46,21 +47,26 @@ class Session:
         self,
         ctx: Machine,
         release: Release,
-        verb: str,
+        names: Sequence[str],
         args: Arguments,
         *,
         download: Callable[[str], Awaitable[bytes]],
         host: Host | None,
     ) -> None:
-        """``download`` returns the manifest at a URL; ``host`` is None on emulated machines."""
+        """``names`` are the command and its subcommands; ``host`` is None on emulated machines.
+
+        ``download`` returns the manifest at a URL.
+        """
         self.ctx = ctx
         self.download = download
         self.host = host
-        self.verb = verb
+        self.verb = names[0]
+        self.see_help = f"See 'kubectl {' '.join(names)} -h' for help and examples"
         self.release = release
         self.args = args
         # A command in a pod has written something.
         self.has_output = False
+        self.has_printed_object = False
         self._config: KubeConfig | None = None
         self._client: RestClient | None = None
         self._kinds: list[Kind] = []
@@ -136,16 +142,51 @@ class Session:
         selects = self.args.text("selector") or self.args.text("field-selector")
         if selects and self.verb != "expose" and any(each.names for each in found):
             raise UsageError("name cannot be provided when a selector is specified")
+        by_name = [each for each in found if each.names and each.kind.resource.namespaced]
+        if by_name and self.args.on("all-namespaces"):
+            raise UsageError("a resource cannot be retrieved by name across all namespaces")
         return found
 
     @property
     def dry_run(self) -> bool:
-        """Whether ``--dry-run`` forbids changes."""
-        return self.args.text("dry-run") not in ("", "none", "false")
+        """Whether ``--dry-run`` forbids changes; raises UsageError."""
+        value = self.args.text("dry-run", "none")
+        if value not in ("none", "client", "server") and parse_bool(value) is None:
+            raise UsageError(
+                f'Invalid dry-run value ({value}). Must be "none", "server", or "client".'
+            )
+        return value != "none" and parse_bool(value) is not False
+
+    @property
+    def is_client_only(self) -> bool:
+        """Whether changes must not be sent to the server, not even as a dry run."""
+        on_server = self.args.text("dry-run") == "server"
+        if on_server and self.args.on("local"):
+            raise UsageError(
+                "cannot specify --local and --dry-run=server - did you mean --dry-run=client?"
+            )
+        return (self.dry_run and not on_server) or self.args.on("local")
+
+    @property
+    def dry_run_note(self) -> str:
+        """What follows the report of a change that was not stored."""
+        if not self.dry_run:
+            return ""
+        return " (dry run)" if self.is_client_only else " (server dry run)"
+
+    def read_file(self, name: str) -> bytes:
+        """Read a file that a flag names; raise UsageError."""
+        try:
+            return self.ctx.files.read(self.ctx.path(name))
+        except OSError as error:
+            reason = (error.strerror or "no such file or directory").lower()
+            raise UsageError(f"error reading {name}: {reason}") from None
 
     def write_params(self) -> dict[str, str]:
-        """The query parameters for ``--dry-run`` and ``--validate``; raises UsageError."""
+        """Return the query parameters that the flags of a write select; raise UsageError."""
         params = {"dryRun": "All"} if self.dry_run else {}
+        if manager := self.args.text("field-manager"):
+            params["fieldManager"] = manager
         if level := self.args.text("validate"):
             if level not in VALIDATION:
                 raise UsageError(

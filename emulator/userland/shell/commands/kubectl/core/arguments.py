@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.booleans import TRUE, parse_bool
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.go.pflags import Parser
 
 if TYPE_CHECKING:
@@ -43,6 +44,18 @@ class Arguments(NamedTuple):
                 f'invalid argument "{text}" for "--{name}" flag: strconv.ParseInt: parsing '
                 f'"{text}": invalid syntax'
             ) from None
+
+    def duration_s(self, name: str, default: float) -> float:
+        """Return a Go duration such as ``1m30s`` in seconds; raise UsageError for another text."""
+        if name not in self.options:
+            return default
+        text = self.text(name)
+        seconds = parse_duration_s(text)
+        if seconds is None:
+            raise UsageError(
+                f'invalid argument "{text}" for "--{name}" flag: time: invalid duration "{text}"'
+            )
+        return seconds
 
 
 def parse(words: Sequence[str], options: Mapping[str, Option], *, mixed: bool = True) -> Arguments:

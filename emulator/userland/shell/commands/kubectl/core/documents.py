@@ -41,7 +41,10 @@ def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
         return dumper.represent_scalar("tag:yaml.org,2002:timestamp", text)
     resolve: Callable[..., str] = dumper.resolve
     seems = resolve(yaml.ScalarNode, text, (True, False))
-    is_other = seems != tag or not isinstance(plain_scalar(text), str)
+    # PyYAML has a special tag for "*", "&" and "!", which Go writes in single quotes.
+    is_other = seems not in (tag, "tag:yaml.org,2002:yaml") or not isinstance(
+        plain_scalar(text), str
+    )
     return dumper.represent_scalar(tag, text, style='"' if is_other else None)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -24,7 +25,10 @@ if TYPE_CHECKING:
     Found = Sequence[tuple[Kind, Object]]
 
 TABLES: Final = ("", "wide")
-FORMATS: Final = ("json", "yaml", "name", "jsonpath", "custom-columns", "wide")
+FORMATS: Final = (
+    *("custom-columns", "go-template", "go-template-file", "json", "jsonpath", "jsonpath-as-json"),
+    *("jsonpath-file", "name", "template", "templatefile", "wide", "yaml"),
+)
 
 
 def name_line(kind: Kind, name: str, release: Release) -> str:
@@ -32,26 +36,74 @@ def name_line(kind: Kind, name: str, release: Release) -> str:
     return f"{kind.shown if release.names_groups else kind.singular}/{name}\n"
 
 
-def render(output: str, found: Found, release: Release, *, is_list: bool) -> str:
-    """The text of objects in a format that is no table; raises UsageError for an unknown one."""
-    format_, _, detail = output.partition("=")
-    if format_ == "name":
-        return "".join(name_line(kind, obj["metadata"]["name"], release) for kind, obj in found)
-    objects = [without_managed_fields(obj) for _, obj in found]
-    if format_ == "custom-columns":
-        return _columns(detail, objects, release)
-    whole: Any = as_list(objects, release) if is_list else objects[0]
-    writers: dict[str, Callable[[], str]] = {
-        "json": lambda: to_json(whole),
-        "yaml": lambda: to_yaml(whole, release),
-        "jsonpath": lambda: jsonpath.render(detail, whole),
-    }
-    if format_ not in writers:
+def check_format(output: str) -> None:
+    """Raise UsageError for an unknown format."""
+    if output and output.partition("=")[0] not in FORMATS:
         raise UsageError(
             f'unable to match a printer suitable for the output format "{output}", allowed formats '
             f"are: {','.join(FORMATS)}"
         )
-    return writers[format_]()
+
+
+def render(
+    output: str, found: Found, release: Release, *, is_list: bool, managed_fields: bool = False
+) -> str:
+    """Return the text of objects in a format that is no table; raise UsageError."""
+    format_, _, detail = output.partition("=")
+    if format_ == "name":
+        return "".join(name_line(kind, obj["metadata"]["name"], release) for kind, obj in found)
+    objects = [obj if managed_fields else without_managed_fields(obj) for _, obj in found]
+    if format_ == "custom-columns":
+        return _columns(detail, objects, release)
+    return render_document(output, as_list(objects, release) if is_list else objects[0], release)
+
+
+def render_document(output: str, document: Any, release: Release) -> str:
+    """Return a document as JSON or YAML, or through a template; raise UsageError."""
+    check_format(output)
+    format_, _, template = output.partition("=")
+    match format_:
+        case "json":
+            return to_json(document)
+        case "yaml":
+            return to_yaml(document, release)
+        case "jsonpath":
+            return jsonpath.render(template, document)
+        case "jsonpath-as-json":
+            return to_json(jsonpath.values(template.strip().strip("{}"), document))
+        case "go-template":
+            return _go_template(template, document)
+    raise UsageError(f'the output format "{format_}" is not available for this command')
+
+
+def _go_template(template: str, document: Any) -> str:
+    from podwire.emulator.base.go.templates import execution, syntax
+
+    functions: dict[str, Callable[..., Any]] = {"base64decode": _base64decode, "exists": _exists}
+    try:
+        return execution.render(
+            template, document, name="output", functions=functions, allows_missing_keys=True
+        )
+    except syntax.TemplateSyntaxError as error:
+        raise UsageError(f"error parsing template {template}, {error}") from None
+    except UsageError as error:
+        raise UsageError(f'error executing template "{template}": {error}') from None
+
+
+def _base64decode(text: Any) -> str:
+    if not isinstance(text, str):
+        raise ValueError("invalid value; expected string")
+    return base64.b64decode(text, validate=True).decode("utf-8", "replace")
+
+
+def _exists(value: Any, *keys: Any) -> bool:
+    for key in keys:
+        if not isinstance(value, dict | list):
+            return False
+        if key not in (value if isinstance(value, dict) else range(len(value))):
+            return False
+        value = value[key]
+    return True
 
 
 def _columns(detail: str, objects: Sequence[Object], release: Release) -> str:

@@ -12,14 +12,14 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
 
 # Accepted so that tutorials run unchanged.
-NOT_EMULATED: Final = ("record", "revision")
+NOT_EMULATED: Final = ("record",)
 _DRAIN_FLAGS: Final = (
     "ignore-daemonsets", "delete-emptydir-data", "delete-local-data", "force", "grace-period",
     "timeout",
 )  # fmt: skip
 # Commands that share their flags with another command, and the flags that only the other reads.
 _OF_ANOTHER: Final = {
-    "api-versions": ("api-group", "namespaced", "no-headers", "output"),
+    "api-versions": ("api-group", "namespaced", "no-headers", "output", "verbs"),
     "cordon": _DRAIN_FLAGS,
     "uncordon": _DRAIN_FLAGS,
 }
@@ -27,18 +27,16 @@ _OF_ANOTHER: Final = {
 _OF_SUBCOMMANDS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "config": {
         "raw": ("view",),
+        "minify": ("view",),
         "output": ("view", "get-contexts"),
         **dict.fromkeys(("current", "cluster", "user"), ("set-context",)),
     },
-    "create": {
-        "image": ("deployment", "deploy", "job"),
-        "type": ("secret",),
-        **dict.fromkeys(("replicas", "port"), ("deployment", "deploy")),
-        **dict.fromkeys(("tcp", "node-port", "clusterip", "external-name"), ("service", "svc")),
-        **dict.fromkeys(("from-literal", "from-file"), ("configmap", "cm", "secret")),
+    "rollout": {
+        "watch": ("status",),
+        "timeout": ("status",),
+        "to-revision": ("undo",),
+        "revision": ("history",),
     },
-    "rollout": {"watch": ("status",), "timeout": ("status",), "to-revision": ("undo",)},
-    "set": {"containers": ("env",)},
 }
 _SERVICE_FLAGS: Final = (
     "target-port", "protocol", "type", "name", "selector", "cluster-ip", "external-ip",
@@ -57,16 +55,22 @@ def unused_flags(verb: str, args: Arguments, *, is_current: bool) -> list[str]:
             unused.append("output")
         case "delete" if output != "name":
             unused.append("output")
-        case "get" if output not in TABLES:
+        case "expose" if args.text("type") != "LoadBalancer":
+            unused.append("load-balancer-ip")
+        case "get" if output not in TABLES or (args.text("template") and not output):
             unused += ["watch", "watch-only", "show-labels", "label-columns"]
         case "replace" if not args.on("force"):
             unused.append("grace-period")
         case "run":
-            attaches = args.on("stdin") or args.on("attach")
-            unused += ["expose", "output"] if attaches else ["rm"]
-            unused += _SERVICE_FLAGS if attaches or not args.on("expose") else ()
+            attaches = args.on("attach", default=args.on("stdin"))
+            unused += ["output", "template"] if attaches else ["rm", "quiet"]
+            unused += _SERVICE_FLAGS if not args.on("expose") else ()
             unused += ["replicas", "generator", "schedule"] if is_current else []
+    if output and not output.startswith(("go-template", "template", "jsonpath")):
+        unused.append("template")
+    if not args.text("overrides"):
+        unused.append("override-type")
     # Older releases do not print the API server's warnings.
     if args.text("validate") == "warn" and not is_current:
         unused.append("validate")
-    return [flag for flag in unused if flag in args.options]
+    return [flag for flag in dict.fromkeys(unused) if flag in args.options]

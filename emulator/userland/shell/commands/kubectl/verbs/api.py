@@ -28,6 +28,7 @@ async def api(kube: Session) -> int:
         for kind in sorted(kinds, key=lambda kind: (kind.resource.group, kind.resource.plural))
         if args.text("api-group", kind.resource.group) == kind.resource.group
         and args.on("namespaced", default=kind.resource.namespaced) == kind.resource.namespaced
+        and kind.verbs.issuperset(args.all("verbs"))
     ]
     if args.text("output") == "name":
         names = [f"{kind.resource.plural}.{kind.resource.group}".rstrip(".") for kind in chosen]
@@ -51,6 +52,7 @@ VERB: Final = Verb(
     {
         "api-group": Option(),
         "namespaced": SWITCH,
+        "verbs": Option(),
         "no-headers": SWITCH,
         "output": OUTPUT,
     },

@@ -8,11 +8,17 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import PATCH_TYPES
-from podwire.emulator.userland.shell.commands.kubectl.core import applying, output
+from podwire.emulator.userland.shell.commands.kubectl.core import applying
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
-from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, OUTPUT, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    SWITCH,
+    WRITING,
+    Verb,
+)
+from podwire.emulator.userland.shell.commands.kubectl.writes import create_object, report
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -27,6 +33,10 @@ WARNING: Final = (
     "create --save-config or kubectl apply. The missing annotation will be patched "
     "automatically.\n"
 )
+CONFLICT_ADVICE: Final = (
+    "Other field managers own these fields. To take them over, add --force-conflicts. To leave "
+    "them to their managers, remove them from the manifest, or set them to their current values.\n"
+)
 OLD_WARNING: Final = (
     "Warning: kubectl apply should be used on resource created by either kubectl create "
     "--save-config or kubectl apply\n"
@@ -37,25 +47,56 @@ async def apply(kube: Session) -> int:
     """Create the objects of files, or update them to match the files."""
     if not kube.args.options.get("filename"):
         raise UsageError("must specify one of -f and -k")
-    status = 0
+    is_server_side = kube.args.on("server-side")
+    if kube.args.on("force-conflicts") and not is_server_side:
+        raise UsageError("--force-conflicts only works with --server-side")
+    if is_server_side and kube.is_client_only:
+        raise UsageError(
+            "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server "
+            "instead?)"
+        )
+    # Several objects are printed as one List.
+    collects = output_format(kube) not in ("", "name")
+    status, applied = 0, []
     for kind, obj, file in await read_objects(kube):
         if not (obj.get("metadata") or {}).get("name"):
             raise UsageError(f"error when retrieving {file}: resource name may not be empty")
         doing = f'error when creating "{file}"'
         try:
-            live = await kube.get_or_none(kind.path_of(obj))
-            if live is None:
-                await send(kube, kind, applying.with_record(obj), "created")
-                continue
-            doing = f'error when applying patch to "{file}"'
-            await _change(kube, kind, obj, live)
+            if is_server_side:
+                doing = ""
+                result, what = await _apply_on_server(kube, kind, obj), "serverside-applied"
+            elif (live := await kube.get_or_none(kind.path_of(obj))) is None:
+                result, what = await create_object(kube, kind, applying.with_record(obj)), "created"
+            else:
+                doing = f'error when applying patch to "{file}"'
+                result = await _change(kube, kind, obj, live)
+                what = "unchanged" if applying.is_same(live, result) else "configured"
         except ApiError as error:
-            kube.ctx.err(describe_api_error(error, doing))
+            if is_server_side and error.reason == "Conflict":
+                kube.ctx.err(f"error: {error.message}\n{CONFLICT_ADVICE}")
+            else:
+                kube.ctx.err(describe_api_error(error, doing))
             status = 1
+            continue
+        if collects:
+            applied.append((kind, result))
+        else:
+            report(kube, kind, result, what)
+    if applied:
+        print_objects(kube, applied, is_list=len(applied) > 1)
     return status
 
 
-async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> None:
+async def _apply_on_server(kube: Session, kind: Kind, obj: Object) -> Object:
+    force = "true" if kube.args.on("force-conflicts") else "false"
+    params = {"fieldManager": "kubectl", "force": force, **kube.write_params()}
+    path, content = kind.path_of(obj), PATCH_TYPES["apply"]
+    return await kube.request("PATCH", path, params=params, body=obj, content=content)
+
+
+async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> Object:
+    """Patch an existing object to match its manifest; return the result."""
     resource, name = kind.resource, obj["metadata"]["name"]
     before = applying.last_applied(live)
     if before is None:
@@ -63,36 +104,28 @@ async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> None:
         kube.ctx.err(text.format(plural=resource.plural, name=name))
     wanted = applying.with_record(obj)
     path = resource.path(live["metadata"].get("namespace", ""), name)
-    dry = kube.dry_run
-    for kind_of_patch in ("strategic", "merge"):
-        merges = kind_of_patch == "strategic"
-        try:
-            changed = await kube.request(
-                "PATCH",
-                path,
-                params=kube.write_params(),
-                body=applying.patch(before or {}, wanted, merges_lists=merges),
-                content=PATCH_TYPES[kind_of_patch],
-            )
-            break
-        except ApiError as error:
-            # Custom resources know no strategic patches.
-            if error.status != UNSUPPORTED_MEDIA_TYPE or not merges:
-                raise
-    if wanted_output := kube.args.text("output"):
-        text = output.render(wanted_output, [(kind, changed)], kube.release, is_list=False)
-        kube.ctx.out(text)
-        return
-    what = "unchanged" if applying.is_same(live, changed) else "configured"
-    kube.ctx.out(kube.release.done(kind.shown, name, what + (" (dry run)" if dry else "")))
+
+    async def send(type_: str) -> Object:
+        patch = applying.patch(before or {}, wanted, merges_lists=type_ == "strategic")
+        params, content = kube.write_params(), PATCH_TYPES[type_]
+        return await kube.request("PATCH", path, params=params, body=patch, content=content)
+
+    try:
+        return await send("strategic")
+    except ApiError as error:
+        if error.status != UNSUPPORTED_MEDIA_TYPE:
+            raise
+    # Custom resources do not support strategic patches.
+    return await send("merge")
 
 
 VERB: Final = Verb(
     apply,
     {
         **FILES,
-        "output": OUTPUT,
-        "dry-run": Option(alone="client"),
+        **WRITING,
+        "server-side": SWITCH,
+        "force-conflicts": SWITCH,
         "validate": Option(alone="true"),
         "record": SWITCH,
     },

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.base.go.pflags import Option
-from podwire.emulator.kube.apimachinery import jsonpath
-from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
-from podwire.emulator.userland.shell.commands.kubectl.core.documents import to_json, to_yaml
+from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig, output
+from podwire.emulator.userland.shell.commands.kubectl.core.documents import to_yaml
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
+from podwire.emulator.userland.shell.commands.kubectl.printing import output_format
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
 
 if TYPE_CHECKING:
@@ -40,13 +40,11 @@ async def config(kube: Session) -> int:
         raise UsageError(f"'kubectl config {action} {words[0]}' is not emulated")
     match action:
         case "view":
+            if kube.args.on("minify"):
+                document = _minified(document, kube.args.text("context") or current)
             shown = document if kube.args.on("raw") else _without_secrets(document)
             whole = {"apiVersion": "v1", "kind": "Config", "preferences": {}, **shown}
-            wanted = kube.args.text("output")
-            if wanted.startswith("jsonpath="):
-                ctx.out(jsonpath.render(wanted.partition("=")[2], whole))
-            else:
-                ctx.out(to_json(whole) if wanted == "json" else to_yaml(whole, kube.release))
+            ctx.out(output.render_document(output_format(kube) or "yaml", whole, kube.release))
         case "current-context" if current:
             ctx.out(f"{current}\n")
         case "current-context":
@@ -110,6 +108,22 @@ def _change(
     kube.ctx.out(f"{message}\n")
 
 
+def _minified(document: Object, name: str) -> Object:
+    """Return only one context, with its cluster and its user."""
+    contexts = [each for each in document["contexts"] if each["name"] == name][:1]
+    if not contexts:
+        raise UsageError(
+            f"cannot locate context {name}"
+            if name
+            else "current-context must exist in order to minify"
+        )
+    minified = {**document, "current-context": name, "contexts": contexts}
+    for field, section in (("cluster", "clusters"), ("user", "users")):
+        used = contexts[0]["context"].get(field)
+        minified[section] = [each for each in document[section] if each["name"] == used][:1]
+    return minified
+
+
 def _without_secrets(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: SECRETS.get(key) or _without_secrets(each) for key, each in value.items()}
@@ -125,6 +139,7 @@ VERB: Final = Verb(
         "cluster": Option(),
         "user": Option(),
         "output": OUTPUT,
+        "template": Option(),
     },
     "kubectl config (view | current-context | get-contexts | use-context NAME | "
     "set-context (NAME | --current) --namespace=NAME)",

@@ -6,16 +6,16 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.output import name_line
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.objects import list_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
     OUTPUT,
-    SELECTOR,
+    SELECTING,
     SWITCH,
     Verb,
 )
@@ -32,17 +32,16 @@ POLL_S: Final = 0.1
 async def delete(kube: Session) -> int:
     """Delete objects, and wait until they are gone."""
     args, status = kube.args, 0
-    timeout = args.text("timeout", "0")
-    limit_s = parse_duration_s(timeout)
-    if limit_s is None:
-        raise UsageError(
-            f'invalid argument "{timeout}" for "--timeout" flag: time: invalid duration "{timeout}"'
-        )
+    limit_s = args.duration_s("timeout", 0)
+    options, is_client_only = _options(kube), kube.is_client_only
     deleted: list[tuple[str, str]] = []
     for kind, namespace, name in await _chosen(kube):
         path = kind.resource.path(namespace, name)
         try:
-            obj = await kube.request("DELETE", path, body=_options(kube))
+            if is_client_only:
+                obj = await kube.request("GET", path)
+            else:
+                obj = await kube.request("DELETE", path, body=options)
         except ApiError as error:
             if not (error.is_not_found and args.on("ignore-not-found")):
                 kube.ctx.err(describe_api_error(error))
@@ -51,7 +50,7 @@ async def delete(kube: Session) -> int:
         _report(kube, kind, namespace, name)
         uid = (obj.get("metadata") or {}).get("uid") or (obj.get("details") or {}).get("uid")
         deleted.append((path, uid or ""))
-    if args.on("wait", default=kube.release.waits_for_deletion):
+    if args.on("wait", default=kube.release.waits_for_deletion) and not kube.dry_run:
         await kube.ctx.stdout.drain()
         try:
             async with asyncio.timeout(limit_s or None):
@@ -72,7 +71,8 @@ def _report(kube: Session, kind: Kind, namespace: str, name: str) -> None:
     force = kube.args.on("force") and _grace(kube) == 0
     what = "force deleted" if force else "deleted"
     where = namespace if kind.resource.namespaced else ""
-    kube.ctx.out(kube.release.deleted(kind.shown, name, where, what))
+    line = kube.release.deleted(kind.shown, name, where, what).rstrip("\n")
+    kube.ctx.out(f"{line}{kube.dry_run_note}\n")
 
 
 async def _chosen(kube: Session) -> list[tuple[Kind, str, str]]:
@@ -86,22 +86,13 @@ async def _chosen(kube: Session) -> list[tuple[Kind, str, str]]:
     if not args.words:
         raise UsageError("You must provide one or more resources by argument or filename.")
     selections = await kube.select(args.words)
-    selector = ",".join(args.all("selector"))
     found = []
     for kind, names in selections:
-        if names:
-            found += [(kind, kube.namespace, name) for name in names]
-        elif selector or args.on("all"):
-            found += await _listed(kube, kind, selector)
-        else:
-            raise UsageError("resource(s) were provided, but no name was specified")
+        found += [(kind, kube.namespace, name) for name in names]
+        if not names:
+            listed = [obj["metadata"] for obj in await list_selected(kube, kind)]
+            found += [(kind, each.get("namespace", ""), each["name"]) for each in listed]
     return found
-
-
-async def _listed(kube: Session, kind: Kind, selector: str) -> list[tuple[Kind, str, str]]:
-    listed = await kube.list_objects(kind.resource, kube.namespace, labels=selector)
-    metadata = [item["metadata"] for item in listed]
-    return [(kind, each.get("namespace", ""), each["name"]) for each in metadata]
 
 
 def _grace(kube: Session) -> int:
@@ -118,6 +109,8 @@ def _options(kube: Session) -> Object:
     options["propagationPolicy"] = policies.get(cascade, "Background")
     if (grace := _grace(kube)) >= 0:
         options["gracePeriodSeconds"] = grace
+    if kube.dry_run:
+        options["dryRun"] = ["All"]
     return options
 
 
@@ -134,8 +127,8 @@ VERB: Final = Verb(
     {
         **FILES,
         "output": OUTPUT,
-        "selector": SELECTOR,
-        "all": SWITCH,
+        **SELECTING,
+        "dry-run": Option(alone="client"),
         "force": SWITCH,
         "now": SWITCH,
         "grace-period": Option(),

@@ -6,11 +6,19 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
-from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
-from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find
+from podwire.emulator.userland.shell.commands.kubectl.core import patches
+from podwire.emulator.userland.shell.commands.kubectl.core.generators import (
+    services,
+)
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
-from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, OUTPUT, Verb
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    CREATING,
+    FILES,
+    Verb,
+)
+from podwire.emulator.userland.shell.commands.kubectl.writes import (
+    send_generated,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
@@ -19,17 +27,24 @@ _EXPOSABLE: Final = ("Pod", "Service", "ReplicationController", "Deployment", "R
 
 
 async def expose(kube: Session) -> int:
-    """Make a Service for the pods of each object."""
+    """Create a Service for the pods of each object."""
     for kind, obj in await read_selected(kube):
-        if kind.resource.kind not in _EXPOSABLE:
-            raise UsageError(f"cannot expose a {kind.shown}")
-        service = find(await kube.kinds(), "services")
-        await send(kube, service, made.exposed(kube.args, obj), "exposed")
+        resource = kind.resource
+        if resource.kind not in _EXPOSABLE:
+            raise UsageError(f"cannot expose a {resource.kind}.{resource.group}".rstrip("."))
+        service = patches.with_overrides(services.exposed(kube.args, obj), kube.args)
+        await send_generated(kube, service, "exposed")
     return 0
 
 
 VERB: Final = Verb(
     expose,
-    {**FILES, **made.EXPOSE, "output": OUTPUT, "dry-run": Option(alone="client")},
+    {
+        **FILES,
+        **services.EXPOSE_OPTIONS,
+        "load-balancer-ip": Option(),
+        **patches.OVERRIDE_OPTIONS,
+        **CREATING,
+    },
     "kubectl expose (-f FILE | TYPE NAME) [--port=PORT] [--type=TYPE] [options]",
 )

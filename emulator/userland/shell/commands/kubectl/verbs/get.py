@@ -13,10 +13,12 @@ from podwire.emulator.userland.shell.commands.kubectl.core import output, tables
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
+from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    COMMON,
     FILES,
-    OUTPUT,
+    PRINTING,
     SELECTOR,
     SWITCH,
     Verb,
@@ -33,6 +35,8 @@ if TYPE_CHECKING:
 async def get(kube: Session) -> int:
     """Print objects, and with ``--watch`` also what changes."""
     args = kube.args
+    if "raw" in args.options:
+        return await _print_raw(kube)
     selections = await selections_of(
         kube,
         "You must specify the type of resource to get. "
@@ -40,9 +44,26 @@ async def get(kube: Session) -> int:
     )
     if args.on("export") and kube.release.is_current:
         raise UsageError("unknown flag: --export")
-    if args.text("output") in output.TABLES:
+    if output_format(kube) in output.TABLES:
         return await _Tables(kube, selections).run()
     return await _print_objects(kube, selections)
+
+
+async def _print_raw(kube: Session) -> int:
+    """Print the response to a request for any path of the API server, as it arrives."""
+    args = kube.args
+    if args.words:
+        raise UsageError("arguments may not be passed when --raw is specified")
+    if other := next((flag for flag in args.options if flag not in ("raw", *COMMON)), None):
+        raise UsageError(f"--raw and --{other} are mutually exclusive")
+    path = args.text("raw")
+    if not path.startswith("/") or path.startswith("//"):
+        raise UsageError(f"--raw must be a valid URL path, such as /healthz\n{kube.see_help}")
+    async with kube.client.stream(path, params={}, headers={"Accept": "*/*"}) as content:
+        async for data in content.iter_any():
+            kube.ctx.stdout.write(data)
+            await kube.ctx.stdout.drain()
+    return 0
 
 
 def _selectors(kube: Session) -> dict[str, str]:
@@ -102,11 +123,7 @@ async def _print_objects(kube: Session, selections: list[Selection]) -> int:
         found = [(kind, exported(obj)) for kind, obj in found]
     is_list = len(selections) != 1 or len(selections[0].names) != 1
     if found or (is_list and not kube.args.on("ignore-not-found")):
-        wanted = kube.args.text("output")
-        text = output.render(wanted, found, kube.release, is_list=is_list)
-        if wanted.startswith("custom-columns") and kube.args.on("no-headers"):
-            text = text.partition("\n")[2]
-        kube.ctx.out(text)
+        print_objects(kube, found, is_list=is_list)
     return status
 
 
@@ -227,7 +244,8 @@ VERB: Final = Verb(
     get,
     {
         **FILES,
-        "output": OUTPUT,
+        **PRINTING,
+        "raw": Option(),
         "selector": SELECTOR,
         "field-selector": Option(),
         "all-namespaces": Option("A", switch=True),

@@ -7,10 +7,16 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.userland.shell.commands.kubectl.core import applying
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
-from podwire.emulator.userland.shell.commands.kubectl.verbs.create import report, send
 from podwire.emulator.userland.shell.commands.kubectl.verbs.delete import until_gone
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    CREATING,
+    FILES,
+    SWITCH,
+    Verb,
+)
+from podwire.emulator.userland.shell.commands.kubectl.writes import report, send
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
@@ -28,6 +34,8 @@ async def replace(kube: Session) -> int:
         path = kind.path_of(obj)
         if not kube.args.on("force"):
             live = await kube.request("GET", path)
+            if kube.args.on("save-config"):
+                obj = applying.with_record(obj)
             metadata = {"resourceVersion": live["metadata"]["resourceVersion"], **obj["metadata"]}
             new = await kube.request("PUT", path, params=params, body={**obj, "metadata": metadata})
             report(kube, kind, new, "replaced")
@@ -50,7 +58,12 @@ async def replace(kube: Session) -> int:
 
 VERB: Final = Verb(
     replace,
-    {**FILES, "force": SWITCH, "validate": Option(alone="true"), "output": Option("o"),
-     "grace-period": Option(), "dry-run": Option(alone="client")},
+    {
+        **FILES,
+        **CREATING,
+        "force": SWITCH,
+        "validate": Option(alone="true"),
+        "grace-period": Option(),
+    },
     "kubectl replace -f FILE [--force]",
-)  # fmt: skip
+)

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 POLL_S: Final = 0.1
+CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
 RESTARTED: Final = "kubectl.kubernetes.io/restartedAt"
 
 
@@ -82,16 +83,37 @@ async def _replica_sets(kube: Session, kind: Kind, obj: Object) -> list[Object]:
 
 async def _history(kube: Session, kind: Kind, obj: Object) -> int:
     found = await _replica_sets(kube, kind, obj)
+    if revision := kube.args.number("revision", 0):
+        _describe_revision(kube, kind, obj, found, revision)
+        return 0
     if kube.release.names_groups:
         kube.ctx.out(f"{kind.shown}/{obj['metadata']['name']} \n")
     else:
         kube.ctx.out(f'{kind.resource.plural} "{obj["metadata"]["name"]}"\n')
     rows = ["REVISION\tCHANGE-CAUSE"]
     for each in found:
-        cause = each["metadata"]["annotations"].get("kubernetes.io/change-cause") or "<none>"
+        cause = each["metadata"]["annotations"].get(CHANGE_CAUSE) or "<none>"
         rows.append(f"{rollouts.revision(each)}\t{cause}")
     kube.ctx.out(TabWriter(0, 8, 2).align("\n".join(rows)) + "\n\n")
     return 0
+
+
+def _describe_revision(
+    kube: Session, kind: Kind, obj: Object, replica_sets: list[Object], revision: int
+) -> None:
+    """Print the pod template of one revision."""
+    from podwire.emulator.userland.shell.commands.kubectl.core.describe import containers, text
+
+    chosen = next((each for each in replica_sets if rollouts.revision(each) == revision), None)
+    if chosen is None:
+        raise UsageError("unable to find the specified revision")
+    template = chosen["spec"]["template"]
+    if cause := chosen["metadata"]["annotations"].get(CHANGE_CAUSE):
+        template["metadata"].setdefault("annotations", {})[CHANGE_CAUSE] = cause
+    lines = text.Lines(kube.release)
+    containers.describe_template(lines, template)
+    heading = kube.release.done(kind.shown, obj["metadata"]["name"], f"with revision #{revision}")
+    kube.ctx.out(f"{heading}{lines.text()}\n")
 
 
 async def _undo(kube: Session, kind: Kind, obj: Object) -> int:

@@ -9,15 +9,24 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
+from podwire.emulator.userland.shell.commands.kubectl.core.generators.run import run as generate
+from podwire.emulator.userland.shell.commands.kubectl.core.generators.services import (
+    EXPOSE_OPTIONS,
+    exposed,
+)
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find, of_object
+from podwire.emulator.userland.shell.commands.kubectl.core.patches import (
+    OVERRIDE_OPTIONS,
+    with_overrides,
+)
 from podwire.emulator.userland.shell.commands.kubectl.streams import NoStreamError, attach
-from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
 from podwire.emulator.userland.shell.commands.kubectl.verbs.debugging.logs import print_log
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import CREATING, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.writes import create_object, send_generated
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 POLL_S: Final = 0.05
@@ -27,54 +36,79 @@ RUNNING_TIMEOUT_S: Final = 60.0
 
 async def run(kube: Session) -> int:
     """Create what runs an image; with ``-i`` stay with it."""
-    args, kinds = kube.args, await kube.kinds()
-    obj = made.run(args, makes_workloads=not kube.release.is_current)
-    kind = of_object(kinds, obj, "run")
-    stays = args.on("stdin") or args.on("attach")
+    args = kube.args
+    generated = generate(args, makes_workloads=not kube.release.is_current)
+    obj = with_overrides(generated, args)
+    kind = of_object(await kube.kinds(), obj, "run")
+    stays = args.on("attach", default=args.on("stdin"))
     if stays and kube.dry_run:
         raise UsageError(
             "--dry-run=[server|client] can't be used with attached containers options "
             "(--attach, --stdin, or --tty)"
         )
+    service = _service(kube, generated) if args.on("expose") else None
     if not stays:
-        await send(kube, kind, obj, "created")
-        if args.on("expose"):
-            await send(kube, find(kinds, "services"), made.exposed(args, obj), "created")
+        await send_generated(kube, obj, "created")
+        if service is not None:
+            await send_generated(kube, service, "created")
         return 0
-    obj["metadata"]["namespace"] = kube.namespace
-    pod = await kube.request("POST", kind.resource.path(kube.namespace), body=obj)
-    if kind.resource != PODS:
-        pod = await _first_pod(kube, obj)
-    container, name = obj["metadata"]["name"], pod["metadata"]["name"]
-    pod_path = PODS.path(kube.namespace, name)
+    pod = await create_object(kube, kind, obj)
+    created = [(kind, pod)]
     try:
-        if await _until_running(kube, pod_path):
-            if args.on("tty"):
-                kube.ctx.err("If you don't see a command prompt, try pressing enter.\n")
-                await kube.ctx.stderr.drain()
-            try:
-                status = await attach(kube, f"{pod_path}/attach", [], container)
-            except NoStreamError:
-                # It exited just now.
-                await print_log(kube, pod, container, {})
-                return _exit_code(await kube.request("GET", pod_path))
-            if kind.resource != PODS and not args.on("rm"):
-                kube.ctx.out(
-                    f"Session ended, resume using 'kubectl attach {name} -c {container} -i -t' "
-                    "command when the pod is running\n"
-                )
-            if kube.has_output or args.on("tty"):
-                return status
-        # It exited before a client could attach.
-        await print_log(kube, pod, container, {})
-        return _exit_code(await kube.request("GET", pod_path))
+        if service is not None:
+            services = find(await kube.kinds(), "services")
+            created.append((services, await create_object(kube, services, service)))
+        return await _stay_attached(kube, kind, pod)
     finally:
-        if args.on("rm"):
-            path = kind.resource.path(kube.namespace, container)
-            grace = {"gracePeriodSeconds": 0} if kind.resource == PODS else {}
-            body = {"propagationPolicy": "Background", **grace}
-            await kube.request("DELETE", path, body=body)
-            kube.ctx.out(kube.release.deleted(kind.shown, container, kube.namespace))
+        for each_kind, each in created if args.on("rm") else ():
+            await _remove(kube, each_kind, each)
+
+
+def _service(kube: Session, obj: Object) -> Object:
+    """Return the Service of ``--expose``."""
+    if not kube.args.text("port"):
+        raise UsageError("--port must be set when exposing a service")
+    service = exposed(kube.args, obj)
+    if kube.release.is_current and not kube.args.text("labels"):
+        del service["metadata"]["labels"]
+    return service
+
+
+async def _remove(kube: Session, kind: Kind, obj: Object) -> None:
+    grace = {"gracePeriodSeconds": 0} if kind.resource == PODS else {}
+    body = {"propagationPolicy": "Background", **grace}
+    await kube.request("DELETE", kind.path_of(obj), body=body)
+    if not kube.args.on("quiet"):
+        metadata = obj["metadata"]
+        kube.ctx.out(kube.release.deleted(kind.shown, metadata["name"], metadata["namespace"]))
+
+
+async def _stay_attached(kube: Session, kind: Kind, obj: Object) -> int:
+    """Attach to the first container of a new pod or workload; return its exit code."""
+    args = kube.args
+    pod = obj if kind.resource == PODS else await _first_pod(kube, obj)
+    container, name = pod["spec"]["containers"][0]["name"], pod["metadata"]["name"]
+    pod_path = PODS.path(pod["metadata"]["namespace"], name)
+    if await _until_running(kube, pod_path):
+        if args.on("tty") and not args.on("quiet"):
+            kube.ctx.err("If you don't see a command prompt, try pressing enter.\n")
+            await kube.ctx.stderr.drain()
+        try:
+            status = await attach(kube, f"{pod_path}/attach", [], container)
+        except NoStreamError:
+            # It exited just now.
+            await print_log(kube, pod, container, {})
+            return _exit_code(await kube.request("GET", pod_path))
+        if kind.resource != PODS and not args.on("rm") and not args.on("quiet"):
+            kube.ctx.out(
+                f"Session ended, resume using 'kubectl attach {name} -c {container} -i -t' "
+                "command when the pod is running\n"
+            )
+        if kube.has_output or args.on("tty"):
+            return status
+    # It exited before a client could attach.
+    await print_log(kube, pod, container, {})
+    return _exit_code(await kube.request("GET", pod_path))
 
 
 async def _first_pod(kube: Session, workload: Object) -> Object:
@@ -113,7 +147,9 @@ async def _until_running(kube: Session, path: str) -> bool:
 VERB: Final = Verb(
     run,
     {
-        **made.EXPOSE,
+        **EXPOSE_OPTIONS,
+        **OVERRIDE_OPTIONS,
+        **CREATING,
         "image": Option(),
         "replicas": Option("r"),
         "restart": Option(),
@@ -126,8 +162,11 @@ VERB: Final = Verb(
         "rm": SWITCH,
         "stdin": Option("i", switch=True),
         "tty": Option("t", switch=True),
-        "dry-run": Option(alone="client"),
-        "output": OUTPUT,
+        "leave-stdin-open": SWITCH,
+        "quiet": Option("q", switch=True),
+        "annotations": Option(),
+        "image-pull-policy": Option(),
+        "privileged": SWITCH,
     },
     "kubectl run NAME --image=IMAGE [--port=PORT] [--env=KEY=VALUE] [options] [-- ARGUMENT …]",
 )

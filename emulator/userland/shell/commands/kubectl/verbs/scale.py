@@ -6,13 +6,16 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
-from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
+from podwire.emulator.userland.shell.commands.kubectl.core.patches import patched
+from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
     SELECTOR,
     SWITCH,
+    WRITING,
     Verb,
 )
+from podwire.emulator.userland.shell.commands.kubectl.writes import report, send_patch
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
@@ -32,8 +35,9 @@ async def scale(kube: Session) -> int:
         found = (obj.get("spec") or {}).get("replicas")
         if current not in (-1, found):
             raise UsageError(f"Expected replicas to be {current}, was {found}")
-        await patch_object(kube, kind, obj, {"spec": {"replicas": replicas}}, "scale")
-        kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], "scaled"))
+        patch = {"spec": {"replicas": replicas}}
+        await send_patch(kube, kind, obj, patch, "merge", "scale")
+        report(kube, kind, patched(obj, patch, "merge"), "scaled")
     return 0
 
 
@@ -41,6 +45,7 @@ VERB: Final = Verb(
     scale,
     {
         **FILES,
+        **WRITING,
         "replicas": Option(),
         "current-replicas": Option(),
         "selector": SELECTOR,

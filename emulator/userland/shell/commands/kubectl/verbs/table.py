@@ -6,8 +6,10 @@ A command is a module that defines ``VERB``; it is imported when it is first use
 from __future__ import annotations
 
 from importlib import import_module
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 
 if TYPE_CHECKING:
@@ -88,12 +90,31 @@ FILES: Final[Mapping[str, Option]] = {
 }
 SELECTOR: Final = Option("l")
 OUTPUT: Final = Option("o")
+SELECTING: Final[Mapping[str, Option]] = {
+    "selector": SELECTOR,
+    "field-selector": Option(),
+    "all": SWITCH,
+    "all-namespaces": Option("A", switch=True),
+}
+# Options of the commands that print objects, that also change them, and that create them.
+PRINTING: Final[Mapping[str, Option]] = {
+    "output": OUTPUT,
+    "template": Option(),
+    "show-managed-fields": SWITCH,
+}
+WRITING: Final[Mapping[str, Option]] = {
+    **PRINTING,
+    "dry-run": Option(alone="client"),
+    "field-manager": Option(),
+}
+CREATING: Final[Mapping[str, Option]] = {**WRITING, "save-config": SWITCH}
 
 
 class Verb(NamedTuple):
     """A command: its options, what runs it, and its usage line.
 
-    Without ``mixed``, options end at the first operand unless ``--`` follows.
+    Without ``mixed``, options end at the first operand unless ``--`` follows.  If the command
+    has ``subcommands``, the first operand selects one, which replaces the command and its options.
     """
 
     run: Callable[[Session], Coroutine[Any, Any, int]]
@@ -102,6 +123,17 @@ class Verb(NamedTuple):
     mixed: bool = True
     # The exit code after an error.
     error_code: int = 1
+    subcommands: Mapping[str, Verb] = MappingProxyType({})
+
+
+def group(name: str, subcommands: Mapping[str, Verb]) -> Verb:
+    """Return a command that only has subcommands."""
+    usage = f"kubectl {name} ({' | '.join(subcommands)}) [options]"
+
+    async def reject(kube: Session) -> int:
+        raise UsageError(f"a subcommand is required: {usage}")
+
+    return Verb(reject, {}, usage, subcommands=subcommands)
 
 
 def find(name: str) -> Verb | None:

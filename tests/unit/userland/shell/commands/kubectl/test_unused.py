@@ -17,6 +17,8 @@ def test_every_declared_flag_is_named_outside_its_declaration() -> None:
     source = "".join(each.read_text() for each in Path(kubectl.__file__).parent.rglob("*.py"))
     named = set(re.findall(r'"([a-z-]+)"(?!:)', source))
     verbs = [verb for name in table.VERBS if (verb := table.find(name))]
+    for verb in verbs:  # the list grows by the subcommands
+        verbs.extend(verb.subcommands.values())
     assert {flag for verb in verbs for flag in verb.options} - named - set(NOT_EMULATED) == set()
 
 
@@ -24,12 +26,16 @@ def test_every_declared_flag_is_named_outside_its_declaration() -> None:
     ("line", "unused"),
     [
         ("apply -f a --record --validate=false", ["record"]),
-        ("rollout history deploy/a --revision=2 --timeout=1s", ["revision", "timeout"]),
+        ("rollout history deploy/a --revision=2 --timeout=1s", ["timeout"]),
         ("rollout status deploy/a --timeout=1s", []),
         ("cordon a --force", ["force"]),
         ("drain a --force", []),
-        ("create job a --image=b --replicas=2", ["replicas"]),
-        ("create -f a --image=b", ["image"]),
+        ("rollout undo deploy/a --revision=2", ["revision"]),
+        (
+            "expose pod a --load-balancer-ip=a --override-type=json",
+            ["load-balancer-ip", "override-type"],
+        ),
+        ("get pods -o yaml --template=a", ["template"]),
         ("get pods -w -o name", ["watch"]),
         ("get pods -w -o wide", []),
         ("run a --image=b --rm --replicas=2 --type=NodePort", ["rm", "type", "replicas"]),

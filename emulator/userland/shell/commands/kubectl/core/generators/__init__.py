@@ -1,0 +1,1 @@
+"""Generates the objects of ``create``, ``run`` and ``expose`` from their arguments."""
