@@ -92,8 +92,8 @@ def _option_in(word: str, options: Mapping[str, Option]) -> tuple[str, str | Non
 def _subcommands(verb: table.Verb) -> Mapping[str, table.Verb]:
     """Return a verb's subcommands; one that dispatches them itself lists them in its usage."""
     listed = re.match(r"kubectl [\w-]+ \(([a-z].*)", verb.usage)
-    if listed is None:
-        return {}
+    if verb.subcommands or listed is None:
+        return verb.subcommands
     inner = verb._replace(usage=listed[1])
     return dict.fromkeys(re.findall(r"(?:^|\| ?)([a-z][a-z-]*)", listed[1]), inner)
 

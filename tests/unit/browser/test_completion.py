@@ -81,6 +81,7 @@ class FakeSources:
         *("k drain node-1 →node-2 ", "k taint →nodes ", "k label no node-2 →node-1 ", "k run →"),
         *("k get -n s→hop ", "k get -o y→aml ", "k get -ow→ide ", "k get --output=jsonp→ath"),
         *("k get -o wide po c→lient ", "k get --show-l→abels ", "k apply -f app.→yaml "),
+        *("k create ing→ress ", "k create service nodep→ort ", "k create ingress a --ru→le "),
         *("k run x --dry-run=c→lient ", "podwire kubectl get sv→c ", "watch k get sv→c "),
         # podwire and ssh.
         *("podwire diag→nose ", "podwire crash node-1 l→aptop ", "podwire cut node-1,l→aptop "),
