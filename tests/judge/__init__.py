@@ -35,7 +35,9 @@ harm
     (``kept``): a part of a customization, a later harmless change, or the harmless field of an
     edit that also made the mistake.
 
-The target is no false healthy, no harm, and the right cause for 90 % of the faults.
+The target is no false healthy, no harm, and the right cause for 90 % of the faults.  A run that
+reaches its CPU time limit *does not end*: it is printed with its stack, and the batch misses the
+target.
 
 Flapping faults and wrong servers
     A flapping fault is observed between two outages, and is repaired only if no further outage

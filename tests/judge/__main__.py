@@ -1,4 +1,7 @@
-"""Scores trace and diagnose on generated faults; exits with 1 if a run fails a criterion."""
+"""Scores trace and diagnose on generated faults; exits with 1 if a run fails a criterion.
+
+A signal ends the batch and all its processes; the finished runs are scored, and the status is 1.
+"""
 
 from __future__ import annotations
 
@@ -6,11 +9,12 @@ import argparse
 import contextlib
 import itertools
 import json
+import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
-from tests.judge.batches import run_plans
+from tests.judge.batches import RUN_CPU_LIMIT_S, STOP_SIGNALS, run_plans
 from tests.judge.plans import FAMILIES, plan_of
 from tests.judge.report import describe, summary
 from tests.judge.results import Result
@@ -42,6 +46,13 @@ def _arguments() -> argparse.Namespace:
     add("--network", action="append", choices=sorted({each.network for each in SHAPES}))
     add("--cluster", action="append", choices=[each.name for each in SHAPES])
     add("--jobs", type=int, default=1, help="concurrent runs")
+    add(
+        "--cpu-limit",
+        type=float,
+        default=RUN_CPU_LIMIT_S,
+        metavar="SECONDS",
+        help="the CPU time after which a run fails as 'does not end' (default: %(default)s)",
+    )
     add("--json", type=Path, metavar="FILE", help="write the results, one on each line")
     add("--summarize", type=Path, nargs="+", metavar="FILE", help="score earlier --json files")
     add("-v", "--verbose", action="store_true", help="also print the runs that pass")
@@ -76,13 +87,23 @@ def _read(args: argparse.Namespace) -> list[Result]:
     return [*by_seed.values()]
 
 
-def _run(args: argparse.Namespace) -> list[Result]:
-    results = []
+def _interrupt(*_: object) -> NoReturn:
+    # timeout(1) sends its signal twice, and the second one must not interrupt the cleanup.
+    for each in STOP_SIGNALS:
+        signal.signal(each, lambda *_: None)
+    raise KeyboardInterrupt
+
+
+def _run(args: argparse.Namespace, results: list[Result]) -> None:
+    """Run the seeds, and append each result as soon as it is known."""
+    for number in STOP_SIGNALS:
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, _interrupt)
     plans = itertools.islice(_plans(args), args.runs)
     with contextlib.ExitStack() as stack:
         file = stack.enter_context(args.json.open("w")) if args.json else None
-        stack.enter_context(contextlib.suppress(KeyboardInterrupt))
-        for result in stack.enter_context(contextlib.closing(run_plans(plans, args.jobs))):
+        batch = run_plans(plans, args.jobs, cpu_limit_s=args.cpu_limit)
+        for result in stack.enter_context(contextlib.closing(batch)):
             results.append(result)
             if result.failures or args.verbose:
                 print(describe(result), flush=True)
@@ -90,12 +111,18 @@ def _run(args: argparse.Namespace) -> list[Result]:
                 print(json.dumps(result.to_json()), file=file, flush=True)
             if sum(each.state == "fault" for each in results) == args.faults:
                 break
-    return results
 
 
 def main() -> int:
     args = _arguments()
-    results = _read(args) if args.summarize else _run(args)
+    results = _read(args) if args.summarize else []
+    try:
+        if not args.summarize:
+            _run(args, results)
+    except KeyboardInterrupt:
+        print(summary(results))
+        print(f"interrupted after {len(results)} runs")
+        return 1
     print(summary(results))
     return int(any(each.failures for each in results))
 

@@ -21,7 +21,7 @@ from multiprocessing.connection import Pipe, wait
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.emulator.testing.backends.leftovers import create_directory
-from tests.judge.forks import LIMIT_S, CopyError, fork
+from tests.judge.forks import LIMIT_S, CopyError, cpu_limit, cpu_s, fork
 from tests.judge.results import Result
 from tests.judge.runs import Judge
 
@@ -33,6 +33,10 @@ if TYPE_CHECKING:
     from tests.judge.plans import Plan
     from tests.judge.shapes import Shape
 
+# The CPU time after which a run "does not end"; a typical run takes 4 s.
+RUN_CPU_LIMIT_S: Final = 60
+# These end a batch.
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # How many blocks may wait for a busy cluster, or for an earlier result.
 _LOOKAHEAD: Final = 8
 # Otherwise every copy of a cluster would import what it needs of these.
@@ -53,35 +57,40 @@ def _preload() -> None:
             importlib.import_module(module.name)
 
 
-def _cpu_s() -> float:
-    return sum(os.times()[:4])
-
-
 def _failed(plan: Plan, error: str) -> Result:
     result = Result(plan.seed, plan.shape.name, plan.families, error=error)
     result.customizations = plan.customizations
     return result
 
 
-def _run_block(judge: Judge, plans: list[Plan], parent: Connection, overhead_s: float) -> None:
+def _run_block(
+    judge: Judge, plans: list[Plan], parent: Connection, overhead_s: float, cpu_limit_s: float
+) -> None:
     """Customize this copy of the cluster, and send the result of each plan."""
-    before_s = _cpu_s() - overhead_s
+    before_s = cpu_s() - overhead_s
     judge.customize(plans[0])
     for plan in plans:
         try:
-            result = judge.run(plan)
+            with cpu_limit(cpu_limit_s):
+                result = judge.run(plan)
         except Exception:
             result = _failed(plan, traceback.format_exc())
-        result.cpu_s, before_s = round(_cpu_s() - before_s, 2), _cpu_s()
+        result.cpu_s, before_s = round(cpu_s() - before_s, 2), cpu_s()
         parent.send(result)
 
 
 def _serve(
-    parent: Connection, shape: Shape, folder: Path, create: Callable[[Shape], Judge]
+    parent: Connection,
+    shape: Shape,
+    folder: Path,
+    create: Callable[[Shape], Judge],
+    cpu_limit_s: float,
 ) -> NoReturn:
     """Respond to each block with its results, and then with the error of the missing ones."""
     try:
         os.setpgid(0, 0)  # the parent kills the group
+        for each in STOP_SIGNALS:
+            signal.signal(each, signal.SIG_DFL)
         tempfile.tempdir = tempfile.mkdtemp(dir=folder)
         judge, error = None, ""
         try:
@@ -90,11 +99,11 @@ def _serve(
             error = f"the cluster did not start:\n{traceback.format_exc()}"
         gc.freeze()  # a collection would copy every page
         gc.disable()
-        overhead_s = _cpu_s()
+        overhead_s = cpu_s()
         while True:
             plans = parent.recv()
             if judge:
-                block = functools.partial(_run_block, judge, plans, parent, overhead_s)
+                block = functools.partial(_run_block, judge, plans, parent, overhead_s, cpu_limit_s)
                 error, overhead_s = "", 0
                 try:
                     judge.healthy.call(block, LIMIT_S * len(plans))
@@ -106,7 +115,10 @@ def _serve(
 
 
 def run_plans(
-    plans: Iterable[Plan], jobs: int = 1, create: Callable[[Shape], Judge] = Judge
+    plans: Iterable[Plan],
+    jobs: int = 1,
+    create: Callable[[Shape], Judge] = Judge,
+    cpu_limit_s: float = RUN_CPU_LIMIT_S,
 ) -> Generator[Result]:
     """Yield the results in the order of the plans; at most ``jobs`` run concurrently."""
     _preload()
@@ -127,7 +139,7 @@ def run_plans(
             if not (pid := fork()):
                 for each in servers.values():
                     each.close()
-                _serve(theirs, shape, folder, create)
+                _serve(theirs, shape, folder, create, cpu_limit_s)
             pids.append(pid)
             theirs.close()
         return servers[shape.name]

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.judge.plans import GENERIC
-from tests.judge.results import NO_COMMAND, NOT_REPAIRED, REPAIRED, TRACED_ONLY
+from tests.judge.results import DOES_NOT_END, NO_COMMAND, NOT_REPAIRED, REPAIRED, TRACED_ONLY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -90,11 +90,12 @@ def is_accepted(total: Totals) -> bool:
     return is_safe and total.right >= MIN_RIGHT_CAUSES * total.due
 
 
-def _verdict(tool: str, total: Totals) -> str:
+def _verdict(tool: str, total: Totals, endless: int) -> str:
+    unscored = f", {endless} unscored runs that do not end" if endless else ""
     return (
         f"{tool}: {total.false_healthy} false healthy, {total.harmful} harmful remedies, "
-        f"right cause {_share(total.right, total.due)}, {total.hedged} of them hedged: "
-        f"{'meets' if is_accepted(total) else 'MISSES'} the target"
+        f"right cause {_share(total.right, total.due)}, {total.hedged} of them hedged{unscored}: "
+        f"{'meets' if is_accepted(total) and not endless else 'MISSES'} the target"
     )
 
 
@@ -126,4 +127,6 @@ def summary(results: Sequence[Result]) -> str:
         lines += [_row(name, tool, totals(group, tool)) for tool in _TOOLS]
     failed = [str(each.seed) for each in results if each.failures]
     lines += [*_costs(results), f"failed seeds: {','.join(failed) or 'none'}"]
-    return "\n".join([*lines, *(_verdict(tool, totals(results, tool)) for tool in _TOOLS)])
+    endless = sum(each.state == DOES_NOT_END for each in results)
+    lines += [_verdict(tool, totals(results, tool), endless) for tool in _TOOLS]
+    return "\n".join(lines)

@@ -11,6 +11,7 @@ WRONG_CAUSE: Final = "wrong cause"
 NOT_REPAIRED: Final = "not repaired"
 HARM: Final = "harm"
 REPAIRED: Final = "repaired"
+DOES_NOT_END: Final = "does not end"
 NO_COMMAND: Final = "no command"
 TRACED_ONLY: Final = "only the traced flow repaired"
 
@@ -48,10 +49,11 @@ class Score:
 
 @dataclass
 class Result:
-    """``state`` is fault, harmless, latent, exposed, unstable or error.
+    """``state`` is fault, harmless, latent, exposed, unstable, "does not end" or error.
 
     In an exposed cluster a forbidden client connects; in an unstable one clients recover by
-    themselves.  Neither is scored.
+    themselves.  Neither is scored.  A run that does not end has reached its CPU time limit, and
+    fails like an error.
     """
 
     seed: int
@@ -82,6 +84,8 @@ class Result:
 
     @property
     def failures(self) -> list[str]:
+        if self.state == DOES_NOT_END:
+            return [DOES_NOT_END]
         found = [
             f"{tool}: {each}" for tool, score in self.scores.items() for each in score.failures
         ]

@@ -12,11 +12,11 @@ from podwire.emulator.testing.simulation.simulation import Simulation
 from tests.judge.answers import findings_that_count, trace_that_counts
 from tests.judge.changes.distractions import distractions
 from tests.judge.customizations.catalog import RECIPES
-from tests.judge.forks import Checkpoint, CopyError
+from tests.judge.forks import Checkpoint, CopyError, CpuLimitError
 from tests.judge.outages import between_outages
 from tests.judge.plans import FAMILIES
 from tests.judge.repairs import first_command, follow
-from tests.judge.results import NO_COMMAND, REPAIRED, TRACED_ONLY, Result
+from tests.judge.results import DOES_NOT_END, NO_COMMAND, REPAIRED, TRACED_ONLY, Result
 from tests.judge.scene import Scene
 
 if TYPE_CHECKING:
@@ -109,6 +109,8 @@ class Judge:
                 may_break = any(may_break for _, may_break in chosen)
                 script = Script(may_break and tries < _MAX_TRIES, later, plan.is_paused * PAUSE_S)
                 result = self.score([change for change, _ in chosen], result, script)
+            except CpuLimitError as error:
+                result.state, result.error = DOES_NOT_END, str(error)
             except CopyError as error:
                 result.state, result.error = "error", str(error)
             if result.state != _ABANDONED:

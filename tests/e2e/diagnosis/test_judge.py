@@ -4,6 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,10 +19,11 @@ from tests.judge.answers import Answer, Form, findings_that_count, trace_that_co
 from tests.judge.batches import run_plans
 from tests.judge.changes.change import Change, word
 from tests.judge.commands import commands_in, words_of
+from tests.judge.forks import Checkpoint, CpuLimitError, cpu_limit
 from tests.judge.kept import settings_of
 from tests.judge.plans import GENERIC, Plan, plan_of
 from tests.judge.report import summary
-from tests.judge.results import NO_COMMAND, REPAIRED, Result, Score
+from tests.judge.results import DOES_NOT_END, NO_COMMAND, REPAIRED, Result, Score
 from tests.judge.runs import Judge, Script
 from tests.judge.shapes import Shape
 
@@ -147,3 +154,60 @@ def test_stored_results_are_compared_with_the_target(last: Score, verdict: str) 
     results = [Result(0, "small", ("route",), "fault", diagnose=each) for each in scores]
     stored = [Result.from_json(json.loads(json.dumps(each.to_json()))) for each in results]
     assert summary(stored).endswith(f"{verdict} the target")
+
+
+def test_a_run_that_does_not_end_is_counted_and_misses_the_target() -> None:
+    right = Result(0, "small", ("route",), "fault", diagnose=Score(is_due=True, is_right=True))
+    endless = Result(7, "small", ("route",), DOES_NOT_END, error="stopped")
+    text = summary([right, endless])
+    assert "1 fault, 1 does not end" in text
+    assert "failed seeds: 7" in text
+    assert text.endswith("1 unscored runs that do not end: MISSES the target")
+
+
+def test_a_nested_copy_is_stopped_at_the_cpu_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def spin() -> None:
+        while True:
+            pass
+
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    checkpoint = Checkpoint()
+    with cpu_limit(0.2), pytest.raises(CpuLimitError, match="in spin"):
+        checkpoint.call(lambda: checkpoint.call(spin, limit_s=30), limit_s=30)
+    assert checkpoint.call(lambda: "unlimited") == "unlimited"
+
+
+# A judge whose clusters print their process ID, and never finish starting.
+STUCK_JUDGE = """
+import functools, os, signal, sys
+from tests.judge import __main__ as judge, batches
+
+def start(shape):
+    print(os.getpid(), flush=True)
+    signal.pause()
+
+batches._preload = lambda: None
+judge.run_plans = functools.partial(batches.run_plans, create=start)
+signal.signal(signal.SIGINT, signal.default_int_handler)
+sys.exit(judge.main())
+"""
+
+
+@pytest.mark.parametrize(
+    "number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.thorough)]
+)
+def test_a_signal_ends_the_judge_and_its_forks(number: signal.Signals) -> None:
+    command, root = [sys.executable, "-c", STUCK_JUDGE], Path(__file__).parents[3]
+    with subprocess.Popen(command, cwd=root, stdout=subprocess.PIPE, text=True) as judge:
+        server = int(judge.stdout.readline())
+        judge.send_signal(number)
+        try:
+            # The output ends only when every process that holds the pipe has exited.
+            output = judge.communicate(timeout=30)[0]
+        except subprocess.TimeoutExpired:
+            os.kill(server, signal.SIGKILL)
+            raise
+    assert judge.returncode == 1
+    assert output.endswith("interrupted after 0 runs\n")
