@@ -128,9 +128,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
                     socket.flush()
                 elif connection.is_closed and connection in self._dials:
                     self._dials[connection].cancel()
-        if self._datagrams is not None:
-            for datagram, address in mesh.data_plane.take_datagrams():
-                self._datagrams.sendto(datagram, address)
+        self._send_datagrams()
         if self._device is not None:
             self._device.write(*mesh.data_plane.take_frames())
         at = mesh.get_timer()
@@ -139,6 +137,16 @@ class MeshDaemon(asyncio.DatagramProtocol):
             self._timer = None
         if self._timer is None and at is not None:
             self._timer = self._loop.call_at(at, self._wake)
+
+    def _send_datagrams(self) -> None:
+        if self._datagrams is None:
+            return
+        take, send = self._mesh.data_plane.take_datagrams, self._datagrams.sendto
+        if self._device is not None:
+            self._device.send_outer(take, send)
+        else:
+            for datagram, address in take():
+                send(datagram, address)
 
     def update_soon(self) -> None:
         """Update once, however much happens in this iteration of the loop."""

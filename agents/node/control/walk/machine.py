@@ -213,10 +213,18 @@ class ImaginedMachine:
 
     def _flush(self, switch: UserspaceSwitch) -> None:
         root = self._kernel.root
-        for data, (host, port) in switch.take_datagrams():
-            peer = parse_address(host)
+
+        def send(data: bytes, address: tuple[str, int]) -> None:
+            peer, port = parse_address(address[0]), address[1]
             datagram = udp.build(switch.ip, peer, switch.port, port, data)
             root.send(Packet(ip.build(switch.ip, peer, UDP, datagram, ttl=root.hop_limit(peer))))
-        frames, tap = switch.take_frames(), root.devices.get(switch.device)
+
+        tap = root.devices.get(switch.device)
+        if isinstance(tap, Tap):
+            tap.send_outer(switch.take_datagrams, send)
+        else:
+            for data, address in switch.take_datagrams():
+                send(data, address)
+        frames = switch.take_frames()
         if frames and isinstance(tap, Tap):
             tap.write(*frames)

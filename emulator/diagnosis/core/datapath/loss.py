@@ -170,6 +170,19 @@ class Loss:
             if step["event"] in ("route", "ip-rule") or step["reason"] in ROUTING_DROPS:
                 yield step, outermost_header(step)["dst"]
 
+    @property
+    def looping_endpoint(self) -> str:
+        """The remote endpoint of a tunnel that dropped the packet for a circular route, or ""."""
+        if self.end is None or self.reason != "loop" or self.end["outer"]:
+            return ""
+        # That is the address in a VXLAN device's FDB, or the gateway of a route through IPIP.
+        for step in reversed(self.steps_at(self.place)):
+            if step["event"] == "fdb" and step["next_hop"]:
+                return step["next_hop"]
+            if step["route"]:
+                return step["route"]["via"]
+        return ""
+
     def devices_at(self, place: NetworkNamespace) -> set[str]:
         """Return the names of a namespace's devices that the packet has passed, or would pass."""
         devices = place.state["devices"]

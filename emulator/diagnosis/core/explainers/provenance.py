@@ -369,6 +369,9 @@ def _rate_routing(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> _
     prefix, kind = deviation["subject"], deviation["kind"]
     if kind == "foreign-route" and not _is_stray(deviation, place, loss.evidence):
         return _Guilt.NONE
+    endpoint = loss.looping_endpoint if place == loss.place else ""
+    if kind == "foreign-route" and endpoint and is_within(endpoint, prefix):
+        return _Guilt.LIKELY
     decided = [
         (step, address)
         for step, address in loss.lookups_at(place)

@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
+from podwire.emulator.net.stack.devices.tunnel import MAX_NESTED, dead_loop
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import HEADER_LEN, IP_ETHERTYPES, Frame
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
 _HEADER: Final = slice(0, HEADER_LEN)
 
@@ -71,6 +72,26 @@ class Tap(Device):
         finally:
             kernel.leave()
 
+    def send_outer(
+        self,
+        take: Callable[[], Sequence[tuple[bytes, tuple[str, int]]]],
+        send: Callable[[bytes, tuple[str, int]], None],
+    ) -> None:
+        """Send the datagrams in which the program has encapsulated this device's frames.
+
+        If their route leads back to this device, ``take`` returns further ones.  These count as
+        nested tunnels, so that the loop ends as it does with a tunnel in the kernel.
+        """
+        kernel = self.ns.kernel
+        outer_depth = kernel.nested_tunnels
+        try:
+            while datagrams := take():
+                kernel.nested_tunnels += 1
+                for datagram, address in datagrams:
+                    send(datagram, address)
+        finally:
+            kernel.nested_tunnels = outer_depth
+
     def _xmit(self, skb: Skb) -> Drop | None:
         if skb.flow is not None:
             # The program sees every frame.
@@ -78,7 +99,10 @@ class Tap(Device):
         program = self._program
         if program is None:
             return Drop(DropReason.DEVICE_DOWN, f"no program has opened {self.name}")
-        sandbox = self.ns.kernel.sandbox
+        kernel = self.ns.kernel
+        if kernel.nested_tunnels >= MAX_NESTED:
+            return dead_loop(self)
+        sandbox = kernel.sandbox
         if sandbox is not None:
             sandbox.world.captured(self, skb.frame())
             return None

@@ -39,11 +39,22 @@ def flow_hash(data: bytes) -> int:
     return value
 
 
+def dead_loop(device: Device) -> Drop:
+    """Return the drop of a packet that is already nested in MAX_NESTED tunnels."""
+    return Drop(DropReason.LOOP, f"{device.name}: dead loop, {MAX_NESTED} tunnels deep")
+
+
+def _circular_route(device: Device, remote: int) -> Drop:
+    """Return the drop of a packet whose outer packet would enter the same tunnel (ELOOP)."""
+    endpoint = f"the remote endpoint {format_ip(remote)}"
+    return Drop(DropReason.LOOP, f"{device.name}: {endpoint} is routed through the tunnel itself")
+
+
 def _send_outer(device: Vxlan | Ipip, packet: Packet) -> Drop | None:
     """Send an outer packet; its route may lead into another tunnel, MAX_NESTED deep."""
     kernel = device.ns.kernel
     if kernel.nested_tunnels >= MAX_NESTED:
-        return Drop(DropReason.LOOP, f"{device.name}: dead loop, {MAX_NESTED} tunnels deep")
+        return dead_loop(device)
     kernel.nested_tunnels += 1
     try:
         return device.link_ns.layer(packet.dst).ip.output_packet(packet)
@@ -168,6 +179,9 @@ class Vxlan(Device):
         src = ns.source_address(remote) if self.local in (0, V6) else self.local
         if src is None:
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(remote)}")
+        route = ns.route_output(remote, src=src, mark=skb.mark)
+        if route is not None and route.dev == self.name and ns is self.ns:
+            return _circular_route(self, remote)
         payload = self._header + skb.frame()
         is_ipv6 = remote > IP_MAX
         # IPv6's length field does not count its header.
@@ -258,11 +272,7 @@ class Ipip(Device):
         if not far or route is None or src is None:
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(far)}")
         if route.dev == self.name and ns is self.ns:
-            detail = (
-                f"{self.name}: the remote endpoint {format_ip(far)} is routed through the tunnel "
-                "itself"
-            )
-            return Drop(DropReason.LOOP, detail)
+            return _circular_route(self, far)
         try:
             data = ipip.encapsulate(skb.data, src, far, ttl=self.ttl, ident=self.next_ident())
         except WireError as error:

@@ -65,6 +65,7 @@ class TestTunnelsInTunnels:
         root.sockets.ping_open().send(parse_ip("10.2.2.0"), 1, bytes(56))
         net.settle()
         assert dropped(root, DropReason.LOOP) == 1
+        assert root.link("flannel.1").tx_packets <= 1  # the packet is not encapsulated again
 
     def test_two_tunnels_that_lead_into_each_other_are_a_dead_loop(self) -> None:
         net = Segment()

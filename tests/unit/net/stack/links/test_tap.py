@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.devices.tunnel import MAX_NESTED
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.show.link import render_ip_link
 from podwire.emulator.net.wire import ipv4
@@ -60,3 +61,30 @@ def test_frames_for_a_tap_without_a_reader_are_counted_as_drops() -> None:
     text = render_ip_link([root.link("tap0")], details=True)
     assert "tun type tap" in text
     assert "<NO-CARRIER,BROADCAST,MULTICAST,UP>" in text
+
+
+def test_datagrams_that_are_routed_back_into_the_tap_are_a_dead_loop() -> None:
+    net = Segment(1)
+    root = net.kernels[0].root
+    root.link_add("tap0", "tap")
+    root.link_set("tap0", up=True)
+    root.addr_add("tap0", 0x0A090001, 24)
+    root.neigh_replace("tap0", 0x0A090002, POD_MAC)
+    tap, socket = root.device("tap0"), root.sockets.ping_open()
+    frames: list[bytes] = []
+    sent: list[bytes] = []
+
+    def take() -> list[tuple[bytes, tuple[str, int]]]:
+        return [(frames.pop(), ("10.9.0.2", 0))] if frames else []
+
+    def send(frame: bytes, _: tuple[str, int]) -> None:
+        sent.append(frame)
+        assert len(sent) < 10 * MAX_NESTED
+        socket.send(0x0A090002, 1, frame)
+
+    tap.attach(frames.append)  # type: ignore[attr-defined]  # a tap
+    for packets in (1, 2):
+        socket.send(0x0A090002, 1, b"x")
+        tap.send_outer(take, send)  # type: ignore[attr-defined]
+        assert len(sent) == packets * MAX_NESTED
+        assert root.drops[DropReason.LOOP].packets == packets
