@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.server import DnsServer, Port
 
 # The requests of each protocol that wait for other servers.  Further datagrams are dropped, and
-# their clients retry; further requests over TCP get REFUSED.  This also ends a forwarding loop.
+# their clients retry; further requests over TCP get REFUSED.
 MAX_WAITING: Final = 1000
 # Idle TCP connections are closed after this time, as miekg/dns does.
 IDLE_S: Final = 8.0

@@ -414,3 +414,18 @@ def test_a_zone_that_is_forwarded_unchanged_to_cluster_dns_loops() -> None:
     assert reason_for("forward . 10.3.0.100") is None
     renaming = "rewrite name suffix .corp.example .default.svc.cluster.local answer auto"
     assert reason_for(f"{renaming}; forward . 10.3.0.10") is None
+
+
+@pytest.mark.parametrize("name", ["", "web", "shop.example", "elsewhere.test"])
+def test_a_loop_in_the_search_domains_is_the_cause_for_every_name(name: str) -> None:
+    metadata = {"name": "kube-dns", "namespace": "kube-system"}
+    kube_dns = {"metadata": metadata, "spec": {"ports": [{"port": 53}], "clusterIP": "10.3.0.10"}}
+    text = corefile(SHOP, block("cluster.local:53 {; forward . 10.3.0.10; }"))
+    live = running(text)
+    live.names.service_changed(None, kube_dns)
+    fields = {"services": [*SERVICES, kube_dns], "undos": [undo_to(corefile(SHOP))]}
+    reason = reviewed(text, live, name=name, error="SERVFAIL", **fields)["reason"]
+    assert reason is not None
+    assert reason.kind == "dns-loop"
+    assert "to 10.3.0.10, the address of Service kube-dns, where the queries loop" in reason.cause
+    assert reason.commands

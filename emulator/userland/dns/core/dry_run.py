@@ -1,7 +1,7 @@
 """Computes what a server would answer, and which plugin does, without affecting the server.
 
 The resolver's own code queries a second set of plugins.  Upstream servers are not contacted: they
-are assumed not to know the name.
+are assumed not to know the name.  A query that is forwarded to cluster DNS itself loops, and fails.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.server import DnsServer, Environment, Port
 
 CLIENT: Final = Client("127.0.0.1", 0, "udp")
+DNS_PORT: Final = 53
 # How often a server may forward a query to itself; the plugin ``loop`` needs three arrivals.
 MAX_HOPS: Final = 3
 _WITHOUT_EFFECT: Final = ("errors", "log", "loadbalance", "cache")
@@ -49,6 +50,8 @@ class Trail:
     zone: str = ""
     upstream: str = ""
     upstream_port: int = 0
+    # Whether that server is the Service of cluster DNS, so that the query arrives again.
+    loops: bool = False
 
     @property
     def destination(self) -> tuple[str, int]:
@@ -93,6 +96,8 @@ class Outcome(NamedTuple):
     def is_right(self) -> bool:
         """Whether the result is the expected one."""
         check, trail = self.check, self.trail
+        if trail.loops:
+            return False
         if check.service is None:
             return bool(self.addresses) or not check.must_resolve
         if alias := check.service.external_name:
@@ -147,6 +152,8 @@ class DryRun:
         request = replace(question, client=CLIENT, now=self._given.now())
         trail = self.trail = Trail(request, zone=matching_zone(request.name, tuple(port.zones)))
         trail.reply = self._reply(port, request, MAX_HOPS)
+        if self._returns_unchanged(trail):
+            trail.loops, trail.reply = True, Reply(dns.rcode.SERVFAIL)
         live = self._live.ports.get(port.key) if self._live and not trail.upstream else None
         zone = live.zones.get(matching_zone(request.name, tuple(live.zones))) if live else None
         for plugin, directives in zone.plugins.items() if zone else ():
@@ -154,6 +161,16 @@ class DryRun:
             if cached and _data(cached) != _data(trail.reply):
                 return Trail(request, cached, directives[0])
         return trail
+
+    def _returns_unchanged(self, trail: Trail) -> bool:
+        """Return whether the Corefile forwards a query as it is to the Service of cluster DNS."""
+        if trail.rewritten or trail.answerer is None or trail.upstream_port != DNS_PORT:
+            return False
+        service = self._given.cluster.services.get(("kube-system", "kube-dns"))
+        if service is None or trail.upstream not in service.addresses:
+            return False
+        # An address from /etc/resolv.conf is the mistake of the pod's dnsPolicy.
+        return any(trail.upstream in argument for argument in trail.answerer.args)
 
     def _reply(self, port: Port, request: Request, hops: int) -> Reply:
         handling, reply = port.answer(request), Reply(dns.rcode.SERVFAIL)

@@ -14,7 +14,7 @@ Two wrong results are not simply the Corefile's fault, and are reported separate
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.userland.dns.core import review_texts as texts
@@ -41,8 +41,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.repairs import Repair
     from podwire.emulator.userland.dns.core.verdict import ConfigAssessment
     from podwire.emulator.userland.dns.core.versions import Replica
-
-DNS_PORT: Final = 53
 
 
 def review(
@@ -205,20 +203,9 @@ class _Review:
 
     def _looping(self, version: Version) -> list[Outcome]:
         """Return the samples of a version's zones that it forwards unchanged to its own Service."""
-        service = self._names.services.get(("kube-system", "kube-dns"))
-        if service is None:
-            return []
         samples = list(map(absolute_check, self._bench.own_names(version).samples))
-        looping = []
-        for outcome in self._bench.outcomes(version, samples).values():
-            trail = outcome.trail
-            if trail.rewritten or trail.answerer is None or trail.upstream_port != DNS_PORT:
-                continue
-            # An address from /etc/resolv.conf is the mistake of the pod's dnsPolicy.
-            is_written = any(trail.upstream in argument for argument in trail.answerer.args)
-            if is_written and trail.upstream in service.addresses:
-                looping.append(outcome)
-        return looping
+        outcomes = self._bench.outcomes(version, samples).values()
+        return [outcome for outcome in outcomes if outcome.trail.loops]
 
     # Search domains
 

@@ -28,6 +28,7 @@ _RESTART: Final[Sequence[str]] = (*_KUBECTL, "rollout", "restart", "deployment",
 _SHOW: Final[Sequence[str]] = (*_KUBECTL, "get", "configmap", "coredns", "-o", "yaml")
 _DEPLOYMENT: Final = ("Deployment", "coredns", _NAMESPACE)
 # If no edit of the Corefile opens a port, the mistake is in the probe or the Service.
+_LOOP: Final = "the address of Service kube-dns, where the queries loop"
 _KINDS: Final = {
     ConfigDefect.PROBE: "pod-probe",
     ConfigDefect.PORT: "target-port",
@@ -63,6 +64,8 @@ def response_text(outcome: Outcome) -> str:
     answer = answer_of(outcome)
     question = answer["question"].replace(ANY_LABEL, "*")
     by = f"CoreDNS's {answer['answered_by']}" if answer["plugin"] else "no plugin of CoreDNS"
+    if outcome.trail.loops:
+        return f"{by} sends {question} to {answer['upstream']}, {_LOOP}"
     if answer["plugin"] in ("", "forward"):
         return f"{by} sends {question} to {answer['upstream'] or 'any server'}"
     if outcome.is_discarded:
@@ -77,7 +80,8 @@ def _symptom(verdict: ConfigAssessment) -> str:
     if outcome is None:
         return verdict.text
     text = response_text(outcome)
-    if service := outcome.check.service:
+    service = outcome.check.service
+    if service and not outcome.trail.loops:
         own = service.external_name or listed(sorted(outcome.check.addresses), MAX_LISTED)
         label = f"{service.namespace}/{service.name}".removeprefix("default/")
         text += f", but Service {label} is {own or 'without endpoints'}"
@@ -90,7 +94,9 @@ def of_corefile(verdict: ConfigAssessment, *, is_pending: bool) -> Reason:
     """Describe the problem of a stored configuration, for which no repair is known yet."""
     kind = _KINDS.get(verdict.problem, "dns-answer")
     trail = verdict.outcome and verdict.outcome.trail
-    if trail and trail.plugin in ("", "forward", "kubernetes") and not trail.rewrite:
+    if trail and trail.loops:
+        kind = "dns-loop"
+    elif trail and trail.plugin in ("", "forward", "kubernetes") and not trail.rewrite:
         kind = "dns-zone"
     cause = _symptom(verdict) + ("; its running pods have not loaded it yet" if is_pending else "")
     return Reason(kind, cause, "Examine the Corefile", [_SHOW], subject=_DEPLOYMENT)
@@ -101,7 +107,7 @@ def of_forwarding_loop(outcome: Outcome, request: DnsRequest) -> Reason:
     answer = answer_of(outcome)
     cause = (
         f"CoreDNS's {answer['answered_by']} sends {_pattern(outcome.check.name)} to "
-        f"{answer['upstream']}, the address of Service kube-dns, where the queries loop"
+        f"{answer['upstream']}, {_LOOP}"
     )
     config_map = request["config_map"]
     about = ("ConfigMap", config_map["metadata"]["name"] if config_map else "coredns", _NAMESPACE)

@@ -10,6 +10,7 @@ import pytest
 
 from podwire.emulator.userland.dns import listener
 from podwire.emulator.userland.dns.core.message import Client
+from podwire.emulator.userland.dns.core.plugins.forward import MAX_COPIES
 from podwire.emulator.userland.dns.exchange import send_queries
 from podwire.emulator.userland.dns.listener import DnsListener
 from tests.support.net.dns_server import KUBERNETES, NameServer
@@ -151,8 +152,8 @@ def test_partial_messages_over_tcp_close_only_their_connection() -> None:
     in_virtual_time(scenario)
 
 
-def test_a_forwarding_loop_over_tcp_ends_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listener, "MAX_WAITING", 20)
+def test_requests_over_tcp_are_refused_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listener, "MAX_WAITING", 5)
     server = NameServer(".:53 {\nforward . 127.0.0.1\n}")
     query = dns.message.make_query("example.test", "A").to_wire()
 
@@ -164,7 +165,30 @@ def test_a_forwarding_loop_over_tcp_ends_at_the_limit(monkeypatch: pytest.Monkey
                 pods.client, ("127.0.0.1", 53), [query], tcp=True, timeout_s=1
             )
             assert dns.message.from_wire(answer).rcode() == dns.rcode.REFUSED
-            assert wire.listener.replies == {dns.rcode.REFUSED: 21 * lookups}
+            assert wire.listener.replies == {dns.rcode.REFUSED: 6 * lookups}
+        wire.listener.close()
+
+    in_virtual_time(scenario)
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+@pytest.mark.parametrize(
+    ("options", "rcode"),
+    [("", dns.rcode.SERVFAIL), ("{\nmax_concurrent 900\n}", dns.rcode.REFUSED)],
+)
+def test_a_forwarding_loop_ends_after_a_few_rounds(options: str, rcode: int, tcp: bool) -> None:
+    server = NameServer(f".:53 {{\nforward . 127.0.0.1 {options}\n}}")
+    query = dns.message.make_query("example.test", "A").to_wire()
+
+    async def scenario(pods: ImagePods) -> None:
+        wire = Wire(server, pods.client)
+        await wire.listener.start()
+        for lookups in (1, 2):
+            (answer,) = await send_queries(
+                pods.client, ("127.0.0.1", 53), [query], tcp=tcp, timeout_s=1
+            )
+            assert dns.message.from_wire(answer).rcode() == rcode
+            assert wire.listener.replies == {rcode: (MAX_COPIES + 1) * lookups}
         wire.listener.close()
 
     in_virtual_time(scenario)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 import dns.rcode
@@ -19,6 +20,10 @@ MAX_UPSTREAMS: Final = 15
 READ_TIMEOUT_S: Final = 2.0
 # A request times out after this time, whatever servers are left.
 DEADLINE_S: Final = 5.0
+# A query that is pending this often with the same ID is in a forwarding loop.  CoreDNS would pass
+# it on until it reaches ``max_concurrent``, or else until its clients time out and memory runs out.
+# The client gets the same error here, without the thousands of round trips.
+MAX_COPIES: Final = 8
 _POLICIES: Final = ("random", "round_robin", "sequential")
 # Settings of connections and health checks, which draw a warning.
 _IGNORED: Final = ("expire", "max_fails", "health_check", "prefer_udp", "multi_conn_manager",
@@ -43,6 +48,9 @@ class Forward:
         self._tcp = False
         self._limit = 0
         self._running = 0
+        # By ID, name and type: the pending queries, and those of them that loop.
+        self._copies: Counter[tuple[int, str, int]] = Counter()
+        self._looping: set[tuple[int, str, int]] = set()
         self._turn = 0
         self._rng = setup.rng
         for line in directive.block:
@@ -68,14 +76,27 @@ class Forward:
             under(request.name, zone) for zone in self._except
         ):
             return (yield from after(request))
-        if self._limit and self._running >= self._limit:
+        key = request.id, request.name, request.type
+        if self._copies[key] >= MAX_COPIES:
+            # This lasts until all copies have ended, so that their retries do not revive the loop.
+            self._looping.add(key)
+        is_looping = key in self._looping
+        if self._limit and (is_looping or self._running >= self._limit):
             text = f"concurrent queries exceeded maximum {self._limit}"
             return Reply(rcode=dns.rcode.REFUSED, error=text)
+        if is_looping:
+            text = f"forwarding loop: this query has arrived more than {MAX_COPIES} times"
+            return Reply(rcode=dns.rcode.SERVFAIL, error=text)
         self._running += 1
+        self._copies[key] += 1
         try:
             return (yield from self._query(request))
         finally:
             self._running -= 1
+            self._copies[key] -= 1
+            if not self._copies[key]:
+                del self._copies[key]
+                self._looping.discard(key)
 
     def _query(self, request: Request) -> Handling:
         servers = self._ordered()
