@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.diagnosis.core import reasons
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED
 from podwire.emulator.diagnosis.core.attribution import root_of
+from podwire.emulator.diagnosis.core.changes.before_opening import undo_instead, undoes_a_change
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels, explain_anomaly
 from podwire.emulator.diagnosis.core.datapath.service_duplicates import (
     check_service_duplicates,
@@ -58,7 +59,6 @@ from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
 from podwire.emulator.diagnosis.core.survey import obstacles, survey, why_ambiguous, why_unreachable
 from podwire.emulator.host.control.reasons import OPENS
-from podwire.emulator.kube.changes.corrections import UNDO
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -133,6 +133,8 @@ _OF_PRIMARY: Final = (check_server, check_clients, check_aliases)
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the root cause of a failed or degraded attempt; None if it is unknown."""
     finding = _first_explanation(attempt, evidence)
+    if finding is not None and (change := undo_instead(finding, attempt, evidence)):
+        return change
 
     # A daemon's decision explains what is missing in a kernel, but not a failed machine or link.
     is_fundamental = finding is not None and finding.depth < Depth.CONFIGURATION
@@ -262,17 +264,9 @@ def ranked(findings: Iterable[Finding]) -> list[Finding]:
     def rank(finding: Finding) -> tuple[Depth, bool, bool, int]:
         opens = finding.remedy.startswith(OPENS)
         depth = Depth.SERVICE if opens else finding.depth
-        return depth, opens, not _undoes_a_change(finding), -len(finding.effects)
+        return depth, opens, not undoes_a_change(finding), -len(finding.effects)
 
     return sorted(findings, key=rank)
-
-
-def _undoes_a_change(finding: Finding) -> bool:
-    """Return whether a remedy takes back a change of the journal, or a part of one."""
-    advice = finding.remedy.partition(": ")[0]
-    if advice.startswith(UNDO) or "undo that change" in advice:
-        return True
-    return any(change.undo and change.undo in finding.remedy for change in finding.changes)
 
 
 def lasting(findings: Iterable[Finding], earlier: Iterable[Finding]) -> list[Finding]:

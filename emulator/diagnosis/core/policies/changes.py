@@ -234,13 +234,13 @@ def _outcomes(undos: Sequence[Undo], flow: Flow, evidence: Evidence) -> Iterator
     """Compare the smallest and the largest undo of one change on other flows."""
     earlier = trials.before(undos[0].change, evidence)
     sample = list(_other_flows(flow, undos[-1], evidence))
-    today = [_connects(each, evidence) for each in sample]
-    formerly = [_connects(each, earlier) for each in sample]
+    today = [connects(each, evidence) for each in sample]
+    formerly = [connects(each, earlier) for each in sample]
     for undo in undos[:1] if len(undos) == 1 else (undos[0], undos[-1]):
         outcome = _Outcome(undo, opened=[], unrepaired=[], blocked=[])
         trial = trials.tried(undo, evidence)
         for other, works_today, worked in zip(sample, today, formerly, strict=True):
-            would_work = _connects(other, trial)
+            would_work = connects(other, trial)
             if would_work and not works_today and not worked:
                 outcome.opened.append(other)
             elif works_today and not would_work:
@@ -252,7 +252,7 @@ def _outcomes(undos: Sequence[Undo], flow: Flow, evidence: Evidence) -> Iterator
         yield outcome
 
 
-def _connects(flow: Flow, trial: Evidence) -> bool:
+def connects(flow: Flow, trial: Evidence) -> bool:
     """Return whether the policies of both ends allow a flow."""
     flow = _in_trial(flow, trial)
     for directed in (flow._replace(direction="egress"), flow._replace(direction="ingress")):

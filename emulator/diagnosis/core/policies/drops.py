@@ -55,6 +55,8 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.net.steps import MatchedRule
 
+# Begins the remedy that adds a rule to a policy, for traffic that the cluster does not depend on.
+MAY_BE_INTENDED: Final = "The policy may be intended; if not,"
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 # By IP version, an address outside the cluster that no rule is written for.
 _STRANGERS: Final = {4: "198.51.100.77", 6: "2001:db8:77::77"}
@@ -241,7 +243,7 @@ def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence
     if need := why_needed(first, evidence):
         opening = f"{need}, so"
     else:
-        opening = "The policy may be intended; if not,"
+        opening = MAY_BE_INTENDED
     own = [flow for flow in flows if (flow.direction, flow.own) == (first.direction, first.own)]
     command = _admission(own, closest, service, evidence)
     if not command:

@@ -100,7 +100,7 @@ def _served_ports(pod: Object, protocol: str, evidence: Evidence) -> set[int]:
     return reachable
 
 
-def _target_port(pod: Object, port: Object) -> int | str:
+def target_port(pod: Object, port: Object) -> int | str:
     """Return the number to which a Service's port maps in a pod, or a name that the pod lacks."""
     declared = _declared_ports(pod, protocol_of(port))
     numbers_by_name = {name: number for number, name in declared.items()}
@@ -110,7 +110,7 @@ def _target_port(pod: Object, port: Object) -> int | str:
 
 def serves(pod: Object, port: Object, evidence: Evidence) -> bool:
     """Return whether a pod has a server on the targetPort of a Service's port."""
-    return _target_port(pod, port) in _served_ports(pod, protocol_of(port), evidence)
+    return target_port(pod, port) in _served_ports(pod, protocol_of(port), evidence)
 
 
 def server_ports(service: Object, port: Object, pod: Object, evidence: Evidence) -> list[int]:
@@ -123,10 +123,10 @@ def server_ports(service: Object, port: Object, pod: Object, evidence: Evidence)
     candidates = _served_ports(pod, protocol, evidence)
     for other in ports_of(service):
         if other is not port and protocol_of(other) == protocol:
-            candidates -= {_target_port(pod, other)}
+            candidates -= {target_port(pod, other)}
 
     declared = _declared_ports(pod, protocol)
-    target = _target_port(pod, port)
+    target = target_port(pod, port)
     if target in declared and target not in candidates:
         # The declared server is down, and the other declared ports have other purposes.
         candidates -= set(declared)
