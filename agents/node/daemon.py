@@ -6,10 +6,13 @@ operate it: the control channel (``handlers.py``) and sshd.
 
 from __future__ import annotations
 
+import asyncio
+import os
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.boot import boot, login_of, prepare_disk, root_shell
+from podwire.agents.node.boot_script import BOOT_SCRIPT, BootScript
 from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.control.handlers import Handlers
 from podwire.agents.node.laptop import laptop_commands
@@ -42,7 +45,12 @@ class Node:
         self.platform = platform
         self.kernel = boot(config, env, platform.mtu)
         self.uplink = Uplink(config, env, platform, self.kernel)
-        self.services = Services(config, env, platform, self.kernel, self.uplink, self.shell)
+        has_script = os.path.exists(config.root / BOOT_SCRIPT.lstrip("/"))
+        self._boot_script = BootScript(env, self.shell) if has_script else None
+        services_env = env if self._boot_script is None else self._boot_script.env
+        self.services = Services(
+            config, services_env, platform, self.kernel, self.uplink, self.shell
+        )
         commands = NodeCommands(self.shell, config.era.tools)
         self._ssh = SshServer(commands, config.kubelet_token, env.log, login_of(config).user)
         handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)
@@ -51,6 +59,7 @@ class Node:
     async def run(self) -> None:
         """Start everything, and run until cancelled; see ``run_node``."""
         config, uplink = self.config, self.uplink
+        script: asyncio.Task[None] | None = None
         try:
             self.services.faults.boot()
             await uplink.start()
@@ -61,8 +70,12 @@ class Node:
                 self.services.faults.join()
             )  # changes could not be reported to this node until now
             await self._ssh.start(uplink.network, has_ipv6=bool(config.ip6))
+            if self._boot_script is not None:
+                script = asyncio.create_task(self._boot_script.run(), name="node.boot-script")
             await self.services.run()
         finally:
+            if script is not None:
+                script.cancel()
             self.services.close()
             await self._control.close()
             await self._ssh.close()
