@@ -51,9 +51,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"name of the lesson's cluster (default: ${CLUSTER_VARIABLE} if that is a lesson's, "
         f"or {text.DEFAULT_CLUSTER})",
     )
+    parser.add_argument(
+        "--strict",
+        action="store_true",
+        help="for verify: treat notes as failures, such as that a reboot solves the lesson",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.strict and args.what != "verify":
+        raise UsageError("--strict applies only to 'podwire learn verify'; omit it")
     if args.what == "export":
         return _export(args)
     if args.only:
@@ -61,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
     cluster = text.implied_cluster(shell_cluster()) if args.name is None else args.name
     check_cluster_name(cluster)
     if args.what == "verify":
-        return _verify(args.lessons or tuple(catalog.BUILT_IN))
+        return _verify(args.lessons or tuple(catalog.BUILT_IN), is_strict=args.strict)
     if args.lessons:
         if args.what not in ACTIONS:
             catalog.read_source(args.what, _WORDS)  # a mistyped action is the better explanation
@@ -166,8 +173,13 @@ def _check(cluster: str, current: Progress) -> int:
     from podwire.emulator.learn import session
 
     restart = text.learn_command("restart", cluster)
-    if not (current.is_prepared and ClusterDirectory(cluster).is_running()):
-        raise PodwireError(f"the lesson's cluster is stopped or not prepared; run '{restart}'")
+    if not current.is_prepared:
+        raise PodwireError(f"the lesson's cluster is not prepared; run '{restart}'")
+    if not ClusterDirectory(cluster).is_running():
+        start = Command("podwire start", (), cluster)
+        raise PodwireError(
+            f"the lesson's cluster is stopped; resume it with '{start}', or run '{restart}'"
+        )
     lesson = _lesson(current)
     # Without a current step, the checks and hints are the lesson's.
     part = next(iter(lesson.steps[current.step :]), lesson)
@@ -225,13 +237,16 @@ def _stop(cluster: str, current: Progress) -> int:
     return 0
 
 
-def _verify(names: tuple[str, ...]) -> int:
-    from podwire.emulator.learn.verification import verify
+def _verify(names: tuple[str, ...], *, is_strict: bool) -> int:
+    from podwire.emulator.learn.verification import verify, verify_tricks
+
+    statuses = set()
 
     def report(line: str, status: str = "ok") -> None:
+        status = "FAIL" if is_strict and status == "note" else status
+        statuses.add(status)
         print(f"  {status:<6}{line}", flush=True)
 
-    code = 0
     lessons = [parse_and_warn(catalog.read_source(name), name) for name in names]
     for name, lesson in zip(names, lessons, strict=True):
         print(name, flush=True)
@@ -240,10 +255,10 @@ def _verify(names: tuple[str, ...]) -> int:
                 _verify_walkthrough(lesson, report)
             else:
                 verify(lesson, report)
+                verify_tricks(lesson, report)
         except PodwireError as error:
-            print(f"  FAIL  {error}", flush=True)
-            code = 1
-    return code
+            report(str(error), "FAIL")
+    return 1 if "FAIL" in statuses else 0
 
 
 def _verify_walkthrough(lesson: Lesson, report: Callable[[str], None]) -> None:

@@ -12,6 +12,7 @@ import aiohttp
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
+from podwire.emulator.learn.persistence import Persistence
 from podwire.emulator.learn.probes import Probes
 from podwire.emulator.testing.objects import Objects
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from random import Random
 
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.observed import Completed
@@ -44,6 +46,8 @@ class Result:
     check: Check
     # What was observed instead of the goal; empty if it is met.
     problem: str = ""
+    # An event that may explain the problem, for the learner.
+    notice: str = ""
 
 
 def unmet(results: Sequence[Result]) -> list[Result]:
@@ -80,6 +84,16 @@ class Exercise:
         self._machines = machines
         self._rng = rng
         self._api = api
+        self.persistence = Persistence(lesson, machines, api)
+
+    @property
+    def machines(self) -> Machines:
+        """The cluster's machines."""
+        return self._machines
+
+    async def injector(self) -> Injector:
+        """Return the cluster's fault injector."""
+        return await self._machines.injector(self._api)
 
     def with_checks(self, checks: tuple[Check, ...]) -> Exercise:
         """Return an exercise on the same cluster that has the checks of a walk-through's step."""
@@ -104,6 +118,8 @@ class Exercise:
         """Run the checks; if one fails, also name the ``given`` objects that are gone."""
         results = await self.check()
         now = await self.inventory() if unmet(results) else {}
+        if unmet(results) and (notice := await self.persistence.reboot_notice()):
+            results = [replace(each, notice=notice) if each.problem else each for each in results]
         return results, ", ".join(name for uid, name in given.items() if now and uid not in now)
 
     async def inventory(self) -> dict[str, str]:
@@ -118,7 +134,7 @@ class Exercise:
         """Run steps in order; raises PodwireError with the place of the first that fails."""
         for step in steps:
             try:
-                async with asyncio.timeout(STEP_TIMEOUT_S):
+                async with asyncio.timeout(STEP_TIMEOUT_S), self.persistence.saving(step):
                     await self._perform(step)
             except TimeoutError:
                 raise PodwireError(f"{step.where}: not done after {STEP_TIMEOUT_S:g} s") from None
@@ -135,7 +151,7 @@ class Exercise:
             raise PodwireError(f"exit code {done.exit_code}: {detail}")
 
     async def _change_faults(self, step: FaultStep) -> None:
-        injector, entry = await self._machines.injector(self._api), step.entry
+        injector, entry = await self.injector(), step.entry
         if entry:
             planned: Any = await injector.plan(entry.kind, *entry.places, **entry.options)
             if entry.kind.lasts:
@@ -184,6 +200,10 @@ class Exercise:
         results = await asyncio.gather(*(run(each, probes) for each in checks if each not in last))
         if not unmet(results):
             results += await asyncio.gather(*(run(each, probes) for each in last))
+        # Until a machine has run its boot script, its fault is missing.
+        if not unmet(results) and (booting := await self.persistence.booting()):
+            problem = f"cannot be tested: {booting[0]} is still booting"
+            return [Result(each, problem) for each in checks]
         return sorted(results, key=lambda result: checks.index(result.check))
 
     async def _result(self, check: Check, probes: Probes) -> Result:

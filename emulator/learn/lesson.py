@@ -33,6 +33,8 @@ MAX_ITEMS: Final = 50
 DEFAULT_SETTLE_S: Final = 5.0
 MAX_SETTLE_S: Final = 300.0
 FRESH_NAMESPACE: Final = "$FRESH"
+# ``tricks.py`` implements them.
+TRICK_NAMES: Final = ("restart", "recreate", "reboot", "open", "flush", "accept")
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _POD: Final = re.compile(r"([a-z0-9-]+/)?[a-z0-9][a-z0-9.-]*")
 _COMMAND_FIELDS: Final = ("kubectl", "node", "pod", "run")
@@ -146,6 +148,8 @@ class Lesson:
     explanation: str
     # Where its manifests lose a value; each begins with the step.
     warnings: tuple[str, ...] = ()
+    # The tricks that count as repairs.
+    valid_tricks: tuple[str, ...] = ()
     # Only a walk-through has steps; its question, look, fault, checks, hints, solution and
     # shortcuts are empty.
     steps: tuple[GuidedStep, ...] = ()
@@ -172,7 +176,7 @@ def parse_and_warn(text: str, file: str) -> Lesson:
 
 def _lesson(document: dict[Any, Any]) -> Lesson:
     texts = ("title", "scenario", "concept", "question", "look", "explanation")
-    lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts")
+    lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts", "validTricks")
     top = _fields(document, TOP, (*texts, "cluster", "settle", *lists, "steps"))
     is_guided = "steps" in top
     for name, advice in _REPAIR_FIELDS.items():
@@ -211,6 +215,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         explanation=_required(top, "explanation"),
         steps=items("steps", lambda value, where: _guided(value, where, spec), optional=True),
         warnings=tuple(warnings),
+        valid_tricks=items("validTricks", _trick, optional=True),
     )
 
 
@@ -255,6 +260,12 @@ def _text(value: object, where: str) -> str:
     if found := _CONTROL_CHARACTER.search(value):
         raise UsageError(f"{where}: remove the control character {found[0]!r}")
     return value.strip()
+
+
+def _trick(value: object, where: str) -> str:
+    if (name := _text(value, where)) not in TRICK_NAMES:
+        raise UsageError(f"{where}: unknown trick {name!r} (available: {', '.join(TRICK_NAMES)})")
+    return name
 
 
 def _required(fields: Fields, name: str) -> str:

@@ -116,6 +116,7 @@ def outcome(results: Sequence[Result], lesson: Lesson) -> str:
             )
     if len(results) < len(lesson.checks):
         lines.append("The waiting goals need new pods, and are tested when the others are met.")
+    lines += dict.fromkeys(each.notice for each in results if each.notice)
     return "\n".join(lines)
 
 

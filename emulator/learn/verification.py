@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import logging
 import random
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.learn.exercise import CONVERGENCE_S, Exercise, describe, unmet
 from podwire.emulator.learn.lesson import Command, Lesson
+from podwire.emulator.learn.tricks import RECREATE_PODS, TRICKS, try_tricks
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.testing.backends.virtual import Simulated
 
@@ -20,13 +23,6 @@ if TYPE_CHECKING:
 
 # How long the fault must last by itself.
 LESSON_MINUTES: Final = 10
-# Replaces the pods or lets their controllers do it, except system pods and those with finalizers.
-_RECREATE_PODS: Final = """kubectl get pods -A --no-headers --field-selector=status.phase=Running \\
--o custom-columns=:.metadata.namespace,:.metadata.name,:.metadata.finalizers,\
-:.metadata.ownerReferences | while read ns pod rest; do case $ns:$rest in kube-*|$ns:'['*) ;;
-  *'<none>') kubectl get pod -n $ns $pod -o yaml | kubectl replace --force --grace-period=0 -f - ;;
-  *) kubectl delete pod -n $ns $pod --now ;;
-esac; done"""
 
 
 def verify(lesson: Lesson, report: Callable[..., None]) -> None:
@@ -39,13 +35,30 @@ def verify(lesson: Lesson, report: Callable[..., None]) -> None:
         simulate(functools.partial(_reject, lesson, index, report), seed=0)
 
 
+def verify_tricks(lesson: Lesson, report: Callable[..., None]) -> None:
+    """Try the general tricks; one that solves the lesson is reported with the status "note"."""
+    pending = deque(trick for trick in TRICKS if trick.name not in lesson.valid_tricks)
+
+    async def use_one_cluster(_: object) -> None:
+        async with _broken_cluster(lesson) as exercise:
+            await try_tricks(exercise, pending, report)
+
+    # Without a handler, Python would print warnings about the outages that the tricks cause.
+    logging.getLogger().addHandler(handler := logging.NullHandler())
+    try:
+        while lesson.fault and pending:
+            simulate(use_one_cluster, seed=0)
+    finally:
+        logging.getLogger().removeHandler(handler)
+
+
 async def _solve_immediately(lesson: Lesson, report: Callable[..., None]) -> None:
     async with _broken_cluster(lesson) as exercise:
         report("the checks pass after the setup and fail after the fault")
         await _solve(lesson, exercise)
         report("the checks pass after the solution")
         try:
-            await exercise.perform([Command("recreating the pods", _RECREATE_PODS)])
+            await exercise.perform([Command("recreating the pods", RECREATE_PODS)])
             failed = describe(await exercise.check(CONVERGENCE_S))
         except PodwireError as error:
             failed = str(error)

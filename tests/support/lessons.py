@@ -1,11 +1,20 @@
-"""The example lesson of docs/lessons.md."""
+"""The example lesson of docs/lessons.md, and helpers that play a lesson in virtual time."""
 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import yaml
+
+from podwire.emulator.learn import verification
+from podwire.emulator.learn.lesson import parse
+from podwire.emulator.net.sim.world import simulate
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.emulator.learn.exercise import Exercise
 
 PAGE = Path(__file__).parents[2] / "docs" / "lessons.md"
 EXAMPLE = PAGE.read_text().partition("```yaml\n")[2].partition("```")[0]
@@ -22,3 +31,18 @@ def walkthrough_with(*steps: dict[str, Any], **fields: Any) -> str:
     """The walk-through, with other steps if some are given, and with some fields replaced."""
     replaced = {"steps": [{"title": "A step", **step} for step in steps]} if steps else {}
     return yaml.safe_dump({**yaml.safe_load(WALKTHROUGH), **replaced, **fields})
+
+
+def on_broken_cluster(source: str, scenario: Callable[[Exercise], Awaitable[None]]) -> None:
+    """Run a scenario on the lesson's cluster after its fault."""
+
+    async def main(_: object) -> None:
+        async with verification._broken_cluster(parse(source, "mine.yaml")) as exercise:
+            await scenario(exercise)
+
+    simulate(main)
+
+
+async def perform(exercise: Exercise, *steps: dict[str, Any]) -> None:
+    """Run steps that are written as in a lesson file."""
+    await exercise.perform(parse(example_with(solution=[*steps]), "").solution)

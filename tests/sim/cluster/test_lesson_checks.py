@@ -16,11 +16,9 @@ from podwire.emulator.learn import catalog, text, verification
 from podwire.emulator.learn.exercise import describe
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
-from tests.support.lessons import EXAMPLE, example_with
+from tests.support.lessons import EXAMPLE, example_with, on_broken_cluster, perform
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from podwire.emulator.learn.exercise import Exercise
 
 REPAIR = {"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1"}
@@ -34,18 +32,6 @@ FAULTS: dict[str, dict[str, Any]] = {
     "incident": {"incident": "vxlan-checksum", "nodes": "node-0"},
     "reset": {"reset": ["client", "web"]},
 }
-
-
-def on_broken_cluster(source: str, scenario: Callable[[Exercise], Awaitable[None]]) -> None:
-    async def main(_: object) -> None:
-        async with verification._broken_cluster(parse(source, "mine.yaml")) as exercise:
-            await scenario(exercise)
-
-    simulate(main)
-
-
-async def perform(exercise: Exercise, *steps: dict[str, Any]) -> None:
-    await exercise.perform(parse(example_with(solution=[*steps]), "").solution)
 
 
 async def names(exercise: Exercise) -> set[str]:
@@ -168,7 +154,7 @@ def test_state_that_a_recreated_pod_loses_is_reported(
 def test_a_pod_that_cannot_be_recreated_does_not_fail_an_older_lesson(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(verification, "_RECREATE_PODS", "false")
+    monkeypatch.setattr(verification, "RECREATE_PODS", "false")
     check = {"goal": "x", "pod": "client", "run": "curl -m 2 http://web"}
     lesson = parse(example_with(checks=[check]), "")
     reports = list[tuple[str, ...]]()

@@ -9,7 +9,7 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
-from podwire.emulator.learn import catalog, text
+from podwire.emulator.learn import catalog, text, verification
 from podwire.emulator.learn.lesson import Apply, parse, parse_and_warn
 from podwire.emulator.learn.progress import Progress
 from tests.support.lessons import EXAMPLE, PAGE, example_with
@@ -70,6 +70,7 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ({"hints": [{"Try": "ping"}]}, "hints[0]: expected text, found a mapping; put it in"),
         ({"checks": []}, "checks: expected a list of 1 to 50"),
         ({"checks": [{"goal": "x", "kubectl": "x", "exitCode": 300}]}, "checks[0].exitCode: must"),
+        ({"validTricks": ["reset"]}, "validTricks[0]: unknown trick 'reset' (available: restart, "),
         ({"settle": "1h"}, "settle: must be at most 300s"),
         ({"fault": [{"run": "true"}]}, "fault[0]: expected 'node' with 'run'"),
         ({"fault": [{"node": "host", "run": "true"}]}, "fault[0].node: 'host' is not one of node"),
@@ -139,6 +140,20 @@ def test_a_script_stays_one_argument_in_the_solution() -> None:
 def test_a_fault_is_printed_as_its_subcommand(step: dict[str, Any], command: str) -> None:
     printed = text.solution(parse(example_with(solution=[step]), ""), "lesson")
     assert printed.replace(" --name lesson", "") == f"podwire {command}"
+
+
+@pytest.mark.parametrize(("flags", "code", "status"), [([], 0, "note"), (["--strict"], 1, "FAIL")])
+def test_a_note_fails_only_a_strict_verification(
+    flags: list[str],
+    code: int,
+    status: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(verification, "verify", lambda _, report: report("solvable"))
+    monkeypatch.setattr(verification, "verify_tricks", lambda _, report: report("weak", "note"))
+    assert main(["learn", "verify", "overlay", *flags]) == code
+    assert capsys.readouterr().out == f"overlay\n  ok    solvable\n  {status}  weak\n"
 
 
 def test_hints_come_one_by_one(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
