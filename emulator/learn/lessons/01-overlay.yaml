@@ -39,15 +39,18 @@ setup:
       selector: {app: web}
       ports: [{port: 80}]
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
-fault:
 - node: node-1
   run: |
     iptables -N HARDENING
     iptables -A HARDENING -p tcp --dport 23 -j DROP
+    iptables -A HARDENING -p udp --dport 161 -j DROP
+    iptables -I INPUT -j HARDENING
+fault:
+- node: node-1
+  run: |
     iptables -A HARDENING -p udp --dport 53 -j RETURN
     iptables -A HARDENING -p udp --dport 123 -j RETURN
     iptables -A HARDENING -p udp --dport 1024:9999 -j DROP
-    iptables -I INPUT -j HARDENING
 checks:
 - goal: client gets the page of the Service web.
   pod: client
@@ -65,6 +68,14 @@ checks:
     ip route get $BACKEND | grep -q flannel.1 ||
       { echo "node-0 routes them around the tunnel" >&2; exit 1; }
     curl -sS -m 2 http://$BACKEND/?$TOKEN
+# A closed port refuses the request, so only a firewall causes a timeout.
+- goal: node-1 still drops telnet (TCP 23) and SNMP (UDP 161) from other machines.
+  node: node-0
+  run: |
+    curl -s -m 1 http://172.17.4.202:23 || [ $? = 28 ] ||
+      { echo "telnet is no longer dropped" >&2; exit 1; }
+    dig +time=1 +tries=1 -p 161 @172.17.4.202 2>&1 | grep -q 'timed out' ||
+      { echo "SNMP is no longer dropped" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -115,6 +126,9 @@ shortcuts:
     run: ip route add $(ip route | awk '/flannel.1/ {print $3}')/25 via 172.17.4.202
   - node: node-1
     run: ip route add $(ip route | awk '/flannel.1/ {print $3}')/25 via 172.17.4.201
+# The firewall admits all of UDP.
+- - node: node-1
+    run: iptables -I HARDENING -p udp -j ACCEPT
 explanation: |
   node-1's firewall dropped a range of UDP ports that included 8472, the port of
   flannel's VXLAN. Ping and the kubelet do not use the tunnel, so the node looked

@@ -107,6 +107,23 @@ checks:
   backend: web
   run: curl -sS -m 2 http://10.3.0.80:8080/?$TOKEN
   exitCode: 28
+# A closed port refuses the connection, so only a policy causes a timeout.
+- goal: Other pods cannot reach web's other ports either.
+  probe: {node: node-0}
+  backend: web
+  run: |
+    open=$(
+      for port in 1 22 79 81 443 1024 8080 9090 30000 65535; do
+        { curl -s -m 1 http://$BACKEND:$port/?$TOKEN || [ $? = 28 ] || echo TCP $port; } &
+      done
+      for port in 53 80 8080; do
+        { dig +time=1 +tries=1 -p $port @$BACKEND 2>&1 | grep -q 'timed out' || echo UDP $port; } &
+      done
+      wait
+    )
+    [ -z "$open" ] || { echo "$(echo "$open" | sort | head -1) is not dropped" >&2; exit 1; }
+    exit 28
+  exitCode: 28
 - goal: The pods that web rejects still reach pods in other namespaces.
   probe: {node: node-0}
   backend: {node: node-1, namespace: $FRESH}
@@ -193,6 +210,12 @@ shortcuts:
       spec:
         podSelector: {matchLabels: {muted: "yes"}}
         policyTypes: [Egress]
+# The policy admits client, and everyone on all ports but 80.
+- - kubectl: >-
+      patch networkpolicy protect-web --type=merge -p '{"spec":{"ingress":[
+      {"from":[{"podSelector":{"matchLabels":{"app":"client"}}}]},
+      {"ports":[{"port":1,"endPort":79},{"port":81,"endPort":65535}]}
+      ]}}'
 # Nothing protects web.
 - - kubectl: delete networkpolicy protect-web
 explanation: |

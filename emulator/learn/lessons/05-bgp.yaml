@@ -37,6 +37,10 @@ setup:
       selector: {app: web}
       ports: [{port: 80}]
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
+- node: node-1
+  run: |
+    iptables -t raw -A PREROUTING -p tcp --dport 23 -j DROP
+    iptables -t raw -A PREROUTING -p udp --dport 161 -j DROP
 fault:
 - node: node-1
   run: |
@@ -63,6 +67,14 @@ checks:
 - goal: node-1 can open a new session, so the repair survives BIRD's next restart.
   node: node-1
   run: nc -z -w 2 node-0 179 2>/dev/null || { echo "it cannot connect to node-0" >&2; exit 1; }
+# A closed port refuses the request, so only a firewall causes a timeout.
+- goal: node-1 still drops telnet (TCP 23) and SNMP (UDP 161) from other machines.
+  node: node-0
+  run: |
+    curl -s -m 1 http://172.17.4.202:23 || [ $? = 28 ] ||
+      { echo "telnet is no longer dropped" >&2; exit 1; }
+    dig +time=1 +tries=1 -p 161 @172.17.4.202 2>&1 | grep -q 'timed out' ||
+      { echo "SNMP is no longer dropped" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -113,6 +125,11 @@ shortcuts:
       until ip route | grep -q 'via 172.17.4.201.*bird'; do sleep 1; done
       sleep 2
       iptables -t raw -D PREROUTING -j ACCEPT
+# The firewall admits everything from node-0.
+- - node: node-1
+    run: |
+      iptables -t raw -I PREROUTING -s 172.17.4.201 -j ACCEPT
+      birdc restart all
 explanation: |
   node-1's firewall dropped a range of TCP ports that included BGP's 179. Without a
   session, the nodes had no routes to each other's pods. Follow such a chain back to its

@@ -39,6 +39,10 @@ setup:
       selector: {app: web}
       ports: [{port: 80}]
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
+- node: node-1
+  run: |
+    iptables -A INPUT -p tcp --dport 23 -j DROP
+    iptables -A INPUT -p udp --dport 161 -j DROP
 fault:
 - node: node-1
   run: |
@@ -73,6 +77,14 @@ checks:
 - goal: Other members can start a state exchange with node-1 too.
   node: node-2
   run: nc -z -w 2 node-1 7946 2>/dev/null || { echo "node-2 cannot connect" >&2; exit 1; }
+# A closed port refuses the request, so only a firewall causes a timeout.
+- goal: node-1 still drops telnet (TCP 23) and SNMP (UDP 161) from other machines.
+  node: node-0
+  run: |
+    curl -s -m 1 http://172.17.4.202:23 || [ $? = 28 ] ||
+      { echo "telnet is no longer dropped" >&2; exit 1; }
+    dig +time=1 +tries=1 -p 161 @172.17.4.202 2>&1 | grep -q 'timed out' ||
+      { echo "SNMP is no longer dropped" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -124,6 +136,9 @@ shortcuts:
       iptables -I LEGACY-APP -p udp -j ACCEPT
       iptables -D OUTPUT -j LEGACY-APP
       serf join 172.17.4.201
+# The chain accepts everything, so the rules after it no longer apply.
+- - node: node-1
+    run: iptables -I LEGACY-APP -j ACCEPT
 explanation: |
   Rules for an old application dropped ports 7900 to 7999 on node-1, including gossip's
   7946. A failure detector cannot tell a dead node from an unreachable one, so each side

@@ -43,6 +43,8 @@ setup:
       selector: {app: web}
       ports: [{port: 80}]
 - kubectl: wait --for=condition=Ready pod --all --timeout=100s
+- node: node-1
+  run: iptables -A OUTPUT -p tcp --dport 25 -j DROP
 fault:
 - node: node-1
   run: |
@@ -75,6 +77,12 @@ checks:
     done" &
     kubectl exec client -- timeout 3 nc -l $port 2>/dev/null | grep -q 0end ||
       { echo "a large request from web to client hangs" >&2; exit 1; }
+# A closed port refuses the connection, so only a firewall causes a timeout.
+- goal: node-1 still cannot send mail (TCP 25).
+  node: node-1
+  run: |
+    curl -s -m 1 http://172.17.4.201:25 || [ $? = 28 ] ||
+      { echo "its connections to port 25 are no longer dropped" >&2; exit 1; }
 - goal: client still runs on node-0, and web on node-1.
   kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
   output: node-0 node-1
@@ -127,11 +135,14 @@ shortcuts:
 # The report becomes small.
 - - pod: web
     run: echo 100000 bytes > /usr/share/nginx/html/report
+# flanneld sets the MTU of its device when it starts.
+validTricks: [restart]
 explanation: |
   Two changes made a path MTU black hole. node-1's tunnel had an MTU of 1300, below the
   pods' 1450, and its firewall dropped the ICMP errors that report this. Handshakes and
   small responses fit; full-size segments were lost and retransmitted forever. Equal
-  MTUs, allowing the ICMP error, or clamping the MSS with TCPMSS each end the hang.
+  MTUs, allowing the ICMP error, or clamping the MSS with TCPMSS each end the hang. So
+  does restarting flanneld, which sets the tunnel's MTU again.
 
   On a real cluster, suspect this when a VPN or a cloud network has a smaller MTU than
   the pod network assumes. TLS handshakes often hang first, because certificates fill

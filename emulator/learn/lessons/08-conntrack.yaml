@@ -92,10 +92,13 @@ shortcuts:
       kind: Pod
       metadata: {name: client, labels: {app: client}}
       spec: {nodeName: node-0, containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]}
+# kube-proxy sets the limit when it starts, as on a real node.
+validTricks: [restart]
 explanation: |
   The script set nf_conntrack_max to 1, as if it were a switch. It is the size of the
   table. When the table is full, the kernel drops the first packet of each new
-  connection, while connections that have an entry continue.
+  connection, while connections that have an entry continue. Restarting kube-proxy also
+  repairs it, because kube-proxy sets the limit when it starts.
 
   On a real cluster, the limit is 131072 or more, and load fills the table: many short
   connections or DNS queries. Timeouts then come and go on the busiest nodes, and dmesg
