@@ -47,6 +47,7 @@ _REPAIR_FIELDS: Final = {
     "hints": "move them into a step",
     "solution": "move it into a step",
     "shortcuts": "remove the field",
+    "validTricks": "remove the field",
 }
 
 

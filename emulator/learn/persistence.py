@@ -62,7 +62,7 @@ class Persistence:
     async def saving(self, step: Step) -> AsyncGenerator[None]:
         """Save a step of the setup or the fault that a block performs; ignore all other steps."""
         lesson = self._lesson
-        steps = [*lesson.setup, *lesson.fault]
+        steps = [*lesson.setup, *lesson.fault] if lesson.fault else []  # not in a walk-through
         if not (isinstance(step, Command) and step.node and step in steps):
             yield
             return
