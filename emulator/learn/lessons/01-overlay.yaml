@@ -1,13 +1,13 @@
 title: Pods on different nodes cannot talk
 scenario: |
-  Last night, the security team hardened node-1. Today all nodes are Ready and all
-  pods are Running, but the pod client on node-0 cannot reach web on node-1.
+  Last night, the security team hardened node-1. Today all nodes are Ready and all pods
+  are Running, but the pod `client` on node-0 cannot reach `web` on node-1.
 concept: |
   The network between the nodes knows nothing about pod addresses. flannel therefore
   builds an overlay: a route sends packets for another node's pods to the device
-  flannel.1, which wraps each one in a UDP packet from node to node (VXLAN). The
-  other node unwraps it and routes it to the pod. Every packet thus has two sets of
-  addresses, and the nodes' network sees only the outer one.
+  `flannel.1`, which wraps each one in a UDP packet from node to node (VXLAN). The other
+  node unwraps it and routes it to the pod. Every packet thus has two sets of addresses,
+  and the nodes' network sees only the outer one.
 question: Where do the packets get lost? Repair it without moving a pod.
 look: |
   kubectl get pods -o wide
@@ -81,23 +81,35 @@ checks:
   output: node-0 node-1
 hints:
 - |
-  Test the layers separately. Do the nodes reach each other? Does web work locally?
-    podwire exec node-0 -- ping -c 1 node-1
-    podwire exec node-1 -- curl -sS -m 2 http://10.3.0.80
+  Test the layers separately. Do the nodes reach each other? Does `web` work locally?
+
+  ```sh
+  podwire exec node-0 -- ping -c 1 node-1
+  podwire exec node-1 -- curl -sS -m 2 http://10.3.0.80
+  ```
 - |
   Watch node-1 while you repeat the request in the background. Do the wrapped
   packets arrive, on which port, and do they come out of the tunnel?
-    kubectl exec client -- curl -s -m 10 http://10.3.0.80 &
-    podwire exec node-1 -- tcpdump -n -c 2 -i eth0 udp
-    podwire exec node-1 -- ip -s link show flannel.1
+
+  ```sh
+  kubectl exec client -- curl -s -m 10 http://10.3.0.80 &
+  podwire exec node-1 -- tcpdump -n -c 2 -i eth0 udp
+  podwire exec node-1 -- ip -s link show flannel.1
+  ```
 - |
-  The outer packet is addressed to the node itself, so it passes the INPUT chain.
-  Which rule's counter grows with each request?
-    podwire exec node-1 -- iptables -vnL
+  The outer packet is addressed to the node itself, so it passes the `INPUT` chain. Which
+  rule's counter grows with each request?
+
+  ```sh
+  podwire exec node-1 -- iptables -vnL
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: iptables -I HARDENING -p udp --dport 8472 -j ACCEPT

@@ -1,12 +1,12 @@
 title: A Service refuses connections
 scenario: |
-  A colleague tidied up the manifest of the Service web. Its pod is Running and Ready,
+  A colleague tidied up the manifest of the Service `web`. Its pod is Running and Ready,
   but every request to the Service is now refused.
 concept: |
-  No program listens on a Service's address. A controller lists the ready pods that
-  match the Service's selector in EndpointSlices. On each node, kube-proxy turns that
-  list into rules that rewrite the destination: from the Service's address and port
-  to a pod's address and the targetPort.
+  No program listens on a Service's address. A controller lists the ready pods that match
+  the Service's selector in EndpointSlices. On each node, kube-proxy turns that list into
+  rules that rewrite the destination: from the Service's address and port to a pod's
+  address and the `targetPort`.
 question: Why is the connection refused? There may be more than one mistake.
 look: |
   kubectl exec client -- curl -sS -m 2 http://web
@@ -59,21 +59,33 @@ hints:
 - |
   Request the pod's own address with curl. If that works, the network is fine.
   Then see which pods the Service has found, and what kube-proxy made of that:
-    kubectl get endpointslices
-    podwire exec node-0 -- iptables-save | grep default/web
+
+  ```sh
+  kubectl get endpointslices
+  podwire exec node-0 -- iptables-save | grep default/web
+  ```
 - |
   A Service finds pods by their labels, not by their names. Compare:
-    kubectl get service web -o wide
-    kubectl get pods --show-labels
+
+  ```sh
+  kubectl get service web -o wide
+  kubectl get pods --show-labels
+  ```
 - |
-  With an endpoint, a refusal comes from the pod. To which port does the DNAT rule
-  send the connection, and on which port did the pod answer you directly?
-    podwire exec node-0 -- iptables-save -t nat | grep DNAT
-    kubectl edit service web
+  With an endpoint, a refusal comes from the pod. To which port does the `DNAT` rule send
+  the connection, and on which port did the pod answer you directly?
+
+  ```sh
+  podwire exec node-0 -- iptables-save -t nat | grep DNAT
+  kubectl edit service web
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client web:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client web:80
+  podwire diagnose
+  ```
 solution:
 - kubectl: >-
     patch service web --type=merge
@@ -98,10 +110,10 @@ shortcuts:
       web=$(kubectl get pod web -o jsonpath='{.status.podIP}')
       iptables -t nat -I PREROUTING -d 10.3.0.80 -j DNAT --to-destination $web
 explanation: |
-  Two mistakes had the same symptom. The selector app=website matched no pod, and
+  Two mistakes had the same symptom. The selector `app=website` matched no pod, and
   kube-proxy rejects connections to a Service without endpoints. Behind that, the
-  targetPort was 8080 while nginx listens on 80, so the pod answered with a TCP reset.
+  `targetPort` was 8080 while nginx listens on 80, so the pod answered with a TCP reset.
 
   A real cluster accepts both mistakes without a warning. Look at the EndpointSlices
-  first: if they are empty, check the selector and the pods' readiness; otherwise,
-  request an endpoint directly. A named targetPort follows the pod when its port changes.
+  first: if they are empty, check the selector and the pods' readiness; otherwise, request
+  an endpoint directly. A named `targetPort` follows the pod when its port changes.

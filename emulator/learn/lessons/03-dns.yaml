@@ -1,13 +1,13 @@
 title: Addresses work, names do not
 scenario: |
-  Someone started to adapt the cluster to the company's naming rules and went on
-  vacation. Since then, client reaches the Service web by its address, but not by name.
+  Someone started to adapt the cluster to the company's naming rules and went on vacation.
+  Since then, `client` reaches the Service `web` by its address, but not by name.
 concept: |
-  The kubelet writes each pod's /etc/resolv.conf: the address of the Service kube-dns,
-  and search domains that expand "web" to web.default.svc.cluster.local. Behind that
-  Service, CoreDNS pods answer from the API server's list of Services. Their
-  configuration is the Corefile, in a ConfigMap in the namespace kube-system.
-question: Which part of a lookup fails? Repair it for all pods, not only for client.
+  The kubelet writes each pod's `/etc/resolv.conf`: the address of the Service `kube-dns`,
+  and search domains that expand `web` to `web.default.svc.cluster.local`. Behind that
+  Service, CoreDNS pods answer from the API server's list of Services. Their configuration
+  is the Corefile, in a ConfigMap in the namespace `kube-system`.
+question: Which part of a lookup fails? Repair it for all pods, not only for `client`.
 look: |
   kubectl exec client -- curl -sS -m 2 http://web
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
@@ -68,19 +68,31 @@ hints:
 - |
   Ask the server directly. A timeout points to the network; a response with an error
   status points to the server.
-    kubectl exec client -- dig web.default.svc.cluster.local
+
+  ```sh
+  kubectl exec client -- dig web.default.svc.cluster.local
+  ```
 - |
-  CoreDNS responds, but does not know the name. Which zones does it serve? Compare
-  them with the search line of the pod's resolv.conf.
-    kubectl -n kube-system get configmap coredns -o yaml
+  CoreDNS responds, but does not know the name. Which zones does it serve? Compare them
+  with the search line of the pod's `resolv.conf`.
+
+  ```sh
+  kubectl -n kube-system get configmap coredns -o yaml
+  ```
 - |
   CoreDNS takes a minute or two to notice a changed Corefile, unless you restart it:
-    kubectl -n kube-system edit configmap coredns
-    kubectl -n kube-system rollout restart deployment coredns
+
+  ```sh
+  kubectl -n kube-system edit configmap coredns
+  kubectl -n kube-system rollout restart deployment coredns
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client web:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client web:80
+  podwire diagnose
+  ```
 solution:
 - kubectl: >-
     -n kube-system get configmap coredns -o yaml
@@ -103,10 +115,10 @@ shortcuts:
   - kubectl: -n kube-system rollout restart deployment coredns
   - kubectl: -n kube-system rollout status deployment coredns
 explanation: |
-  The Corefile made CoreDNS serve Services under corp.local, while the kubelets still
-  told pods to search cluster.local. CoreDNS was healthy, but treated every name that
+  The Corefile made CoreDNS serve Services under `corp.local`, while the kubelets still
+  told pods to search `cluster.local`. CoreDNS was healthy, but treated every name that
   pods asked for as an external one.
 
-  On a real cluster, the domain is also set twice: in the Corefile, and as clusterDomain
-  in each kubelet's configuration. To migrate, serve both zones. For any DNS problem,
-  try the address first, then the full name with dig, then the short name.
+  On a real cluster, the domain is also set twice: in the Corefile, and as `clusterDomain`
+  in each kubelet's configuration. To migrate, serve both zones. For any DNS problem, try
+  the address first, then the full name with dig, then the short name.

@@ -1,13 +1,13 @@
 title: A NetworkPolicy locks out the wrong pod
 scenario: |
-  Only the pod client may use the Service web, so your team wrote a NetworkPolicy. It
-  passed the review, and it does keep the pod intruder out. It also keeps client out.
+  Only the pod `client` may use the Service `web`, so your team wrote a NetworkPolicy. It
+  passed the review, and it does keep the pod `intruder` out. It also keeps `client` out.
 concept: |
   A pod accepts all traffic until a NetworkPolicy selects it. From then on, it accepts
   only what a rule of some policy allows, and a rule matches only if both the source
   and the port match. The pod network enforces this: Calico writes iptables rules for
   each pod's interface. They drop packets silently, so clients see a timeout.
-question: Why does the rule not match? Let client in, and keep all others out.
+question: Why does the rule not match? Let `client` in, and keep all others out.
 look: |
   kubectl exec client -- curl -sS -m 2 http://web:8080
   kubectl describe networkpolicy protect-web
@@ -136,19 +136,31 @@ hints:
 - |
   Check the policy's three parts against the facts: the pods that it selects, the
   source that it allows, and the port.
-    kubectl get networkpolicy protect-web -o yaml
-    kubectl describe service web
+
+  ```sh
+  kubectl get networkpolicy protect-web -o yaml
+  kubectl describe service web
+  ```
 - |
   Policies see packets, not Services. Repeat the request, and see how node-0 rewrote it
-  before it reached web. The second half of an entry is the expected reply.
-    podwire exec node-0 -- conntrack -L -d 10.3.0.80
+  before it reached `web`. The second half of an entry is the expected reply.
+
+  ```sh
+  podwire exec node-0 -- conntrack -L -d 10.3.0.80
+  ```
 - |
   Compare that packet with the rule that Calico made from the policy:
-    podwire exec node-1 -- iptables-save -t filter | grep cali-pi-
+
+  ```sh
+  podwire exec node-1 -- iptables-save -t filter | grep cali-pi-
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client web:8080
-    podwire diagnose
+
+  ```sh
+  podwire trace client web:8080
+  podwire diagnose
+  ```
 solution:
 - kubectl: >-
     patch networkpolicy protect-web --type=json
@@ -223,6 +235,6 @@ explanation: |
   to the pod's address and port 80 before any policy sees the packet, so the rule never
   matched. Policies always name the pod's port.
 
-  Real clusters behave the same way, and for the same reason an ipBlock with a ClusterIP
+  Real clusters behave the same way, and for the same reason an `ipBlock` with a ClusterIP
   does not match. Deleting a policy shows whether it is the cause, but also removes the
   protection: after every change, test one client that must pass and one that must not.

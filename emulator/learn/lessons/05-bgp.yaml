@@ -1,13 +1,13 @@
 title: The routes to a node's pods are gone
 scenario: |
-  A firewall change on node-1 seemed harmless, until the routing daemons restarted.
-  Now client on node-0 cannot reach web on node-1, although both nodes are Ready.
+  A firewall change on node-1 seemed harmless, until the routing daemons restarted. Now
+  `client` on node-0 cannot reach `web` on node-1, although both nodes are Ready.
 concept: |
   With Calico, every node is a router. It owns blocks of pod addresses, and its daemon,
   BIRD, advertises them to the other nodes over BGP sessions, which are TCP connections.
   Each peer installs the routes that it learns, and removes them when the session ends.
   Pod traffic does not use the sessions, but it needs their routes.
-question: Why does node-0 have no route to web? Make the nodes learn their routes again.
+question: Why does node-0 have no route to `web`? Make the nodes learn their routes again.
 look: |
   kubectl get pods -o wide
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
@@ -81,22 +81,35 @@ checks:
 settle: 15s
 hints:
 - |
-  Learned routes are marked "proto bird". Ask BIRD about its peers; a working session
-  is Established.
-    podwire exec node-0 -- birdc show protocols
+  Learned routes are marked `proto bird`. Ask BIRD about its peers; a working session is
+  `Established`.
+
+  ```sh
+  podwire exec node-0 -- birdc show protocols
+  ```
 - |
   BGP uses TCP port 179. Does the handshake complete, although ping works?
-    podwire exec node-0 -- ping -c 1 node-1
-    podwire exec node-0 -- nc -zv -w 2 node-1 179
+
+  ```sh
+  podwire exec node-0 -- ping -c 1 node-1
+  podwire exec node-0 -- nc -zv -w 2 node-1 179
+  ```
 - |
-  iptables has several tables, and "iptables -L" shows only one. Search all of them for
+  iptables has several tables, and `iptables -L` shows only one. Search all of them for
   rules that are not Calico's or kube-proxy's. Either peer may open the connection.
-    podwire exec node-1 -- iptables-save -c | grep DROP | grep -v -e cali -e KUBE
-  After the repair, BIRD retries by itself; "birdc restart all" on node-1 saves the wait.
+
+  ```sh
+  podwire exec node-1 -- iptables-save -c | grep DROP | grep -v -e cali -e KUBE
+  ```
+
+  After the repair, BIRD retries by itself; `birdc restart all` on node-1 saves the wait.
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: iptables -t raw -I PREROUTING -p tcp --dport 179 -j ACCEPT
@@ -136,6 +149,6 @@ explanation: |
   start: no response, no route, no session, a firewall rule. A static route would hide
   the symptom only until a node claims another block.
 
-  On a real cluster, calico-node pods become unready with "BGP not established", and
-  "calicoctl node status" shows Connect or Active. The outage can begin long after the
+  On a real cluster, calico-node pods become unready with `BGP not established`, and
+  `calicoctl node status` shows `Connect` or `Active`. The outage can begin long after the
   change: at the next restart, or when the hold timer expires.

@@ -1,7 +1,7 @@
 title: A running node is declared dead
 scenario: |
   Kubernetes reports node-1 as Ready, and it answers ping. Yet the other nodes have
-  removed their routes to its pods, and client cannot reach web.
+  removed their routes to its pods, and `client` cannot reach `web`.
 concept: |
   This pod network has no central list of routes. Each node runs a serf agent that
   announces its pod subnet by gossip and regularly probes a random member. If a probe
@@ -93,21 +93,33 @@ hints:
 - |
   Every member has a separate view. Compare them: is one link broken, or is one node
   isolated? Note the port in the members' addresses.
-    podwire exec node-1 -- serf members
-    podwire exec node-2 -- serf members
+
+  ```sh
+  podwire exec node-1 -- serf members
+  podwire exec node-2 -- serf members
+  ```
 - |
   "Failed" means only that probes got no response. Test the agent's port, then look at
   the packet counters of the firewall:
-    podwire exec node-0 -- nc -zv -w 2 node-1 7946
-    podwire exec node-1 -- iptables -vnL
+
+  ```sh
+  podwire exec node-0 -- nc -zv -w 2 node-1 7946
+  podwire exec node-1 -- iptables -vnL
+  ```
 - |
   Gossip needs UDP for probes and TCP to exchange the full state, in both directions.
   Agents keep pinging failed members, so node-1 returns within seconds of the repair:
-    podwire exec node-0 -- serf members
+
+  ```sh
+  podwire exec node-0 -- serf members
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: iptables -I LEGACY-APP -p udp --dport 7946 -j ACCEPT
@@ -145,6 +157,6 @@ explanation: |
   declared the other failed and removed its routes. The kubelet uses another port, so
   Kubernetes saw nothing wrong.
 
-  On real clusters, Docker Swarm and MetalLB's speakers use the same protocol on the
-  same port, and Consul uses it on 8301. Look for "memberlist: Suspect" in their logs,
-  and always open the port for both TCP and UDP.
+  On real clusters, Docker Swarm and MetalLB's speakers use the same protocol on the same
+  port, and Consul uses it on 8301. Look for `memberlist: Suspect` in their logs, and
+  always open the port for both TCP and UDP.

@@ -1,7 +1,7 @@
 title: Small pages load, large ones hang
 scenario: |
-  After network maintenance on node-1, all health checks pass and web's start page
-  loads. But the download of /report never finishes.
+  After network maintenance on node-1, all health checks pass and `web`'s start page
+  loads. But the download of `/report` never finishes.
 concept: |
   Each interface has a maximum packet size, its MTU. VXLAN adds 50 bytes, so pods get an
   MTU of 1450 on a network of 1500. TCP chooses its segment size from the MTUs at the
@@ -88,21 +88,33 @@ checks:
   output: node-0 node-1
 hints:
 - |
-  Find the size at which packets disappear. Replace ADDRESS with web's pod address, and
-  vary -s; the headers add 28 bytes.
-    kubectl exec client -- ping -c 1 -W 1 -M do -s 1400 ADDRESS
+  Find the size at which packets disappear. Replace `ADDRESS` with `web`'s pod address,
+  and vary `-s`; the headers add 28 bytes.
+
+  ```sh
+  kubectl exec client -- ping -c 1 -W 1 -M do -s 1400 ADDRESS
+  ```
 - |
-  The large packets travel from web to client. Compare the MTUs along that path:
-    podwire exec node-1 -- ip link
-    podwire exec node-0 -- ip link
+  The large packets travel from `web` to `client`. Compare the MTUs along that path:
+
+  ```sh
+  podwire exec node-1 -- ip link
+  podwire exec node-0 -- ip link
+  ```
 - |
   A small MTU alone would do no harm, because the node would tell the sender. What
   happens to that message?
-    podwire exec node-1 -- iptables -vnL OUTPUT
+
+  ```sh
+  podwire exec node-1 -- iptables -vnL OUTPUT
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client http://web/report
-    podwire diagnose
+
+  ```sh
+  podwire trace client http://web/report
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: ip link set flannel.1 mtu 1450
@@ -140,9 +152,9 @@ validTricks: [restart]
 explanation: |
   Two changes made a path MTU black hole. node-1's tunnel had an MTU of 1300, below the
   pods' 1450, and its firewall dropped the ICMP errors that report this. Handshakes and
-  small responses fit; full-size segments were lost and retransmitted forever. Equal
-  MTUs, allowing the ICMP error, or clamping the MSS with TCPMSS each end the hang. So
-  does restarting flanneld, which sets the tunnel's MTU again.
+  small responses fit; full-size segments were lost and retransmitted forever. Equal MTUs,
+  allowing the ICMP error, or clamping the MSS with `TCPMSS` each end the hang. So does
+  restarting flanneld, which sets the tunnel's MTU again.
 
   On a real cluster, suspect this when a VPN or a cloud network has a smaller MTU than
   the pod network assumes. TLS handshakes often hang first, because certificates fill

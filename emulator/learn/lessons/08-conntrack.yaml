@@ -1,7 +1,7 @@
 title: One node opens no new connections
 scenario: |
-  A performance tuning script ran on node-1. Established connections there still work,
-  but new ones from the pod client time out. The same request from node-0 succeeds.
+  A performance tuning script ran on node-1. Established connections there still work, but
+  new ones from the pod `client` time out. The same request from node-0 succeeds.
 concept: |
   When kube-proxy's rules rewrite a connection's first packet, the kernel records the
   translation in its connection tracking table, conntrack. It needs that entry to
@@ -62,19 +62,28 @@ hints:
 - |
   The routes and the firewall are unchanged. When the kernel itself drops packets, it
   often logs or counts them:
-    podwire exec node-1 -- dmesg
-    podwire exec node-1 -- conntrack -S
+
+  ```sh
+  podwire exec node-1 -- dmesg
+  podwire exec node-1 -- conntrack -S
+  ```
 - |
   Compare the number of entries with the limit, on both nodes:
-    podwire exec node-1 -- conntrack -C
-    podwire exec node-1 -- sysctl -a | grep nf_conntrack_max
+
+  ```sh
+  podwire exec node-1 -- conntrack -C
+  podwire exec node-1 -- sysctl -a | grep nf_conntrack_max
+  ```
 - |
-  Flushing the table helps only until it is full again. "sysctl -w NAME=VALUE" changes
-  a kernel parameter.
+  Flushing the table helps only until it is full again. `sysctl -w NAME=VALUE` changes a
+  kernel parameter.
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: sysctl -w net.netfilter.nf_conntrack_max=131072
@@ -95,12 +104,12 @@ shortcuts:
 # kube-proxy sets the limit when it starts, as on a real node.
 validTricks: [restart]
 explanation: |
-  The script set nf_conntrack_max to 1, as if it were a switch. It is the size of the
-  table. When the table is full, the kernel drops the first packet of each new
-  connection, while connections that have an entry continue. Restarting kube-proxy also
-  repairs it, because kube-proxy sets the limit when it starts.
+  The script set `nf_conntrack_max` to 1, as if it were a switch. It is the size of the
+  table. When the table is full, the kernel drops the first packet of each new connection,
+  while connections that have an entry continue. Restarting kube-proxy also repairs it,
+  because kube-proxy sets the limit when it starts.
 
   On a real cluster, the limit is 131072 or more, and load fills the table: many short
-  connections or DNS queries. Timeouts then come and go on the busiest nodes, and dmesg
-  shows "nf_conntrack: table full, dropping packet". Monitor nf_conntrack_count, raise
-  kube-proxy's conntrack.maxPerCore, and make clients reuse their connections.
+  connections or DNS queries. Timeouts then come and go on the busiest nodes, and `dmesg`
+  shows `nf_conntrack: table full, dropping packet`. Monitor `nf_conntrack_count`, raise
+  kube-proxy's `conntrack.maxPerCore`, and make clients reuse their connections.

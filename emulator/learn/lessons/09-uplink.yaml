@@ -1,8 +1,8 @@
 title: Two racks lose each other
 scenario: |
-  client on node-0 in rack-0 cannot reach web on node-1 in rack-1. A technician shut down
-  one router port this morning, and says that this cannot be the cause: every rack has
-  two uplinks.
+  `client` on node-0 in rack-0 cannot reach `web` on node-1 in rack-1. A technician shut
+  down one router port this morning, and says that this cannot be the cause: every rack
+  has two uplinks.
 concept: |
   Each rack has a top-of-rack router (tor-0, tor-1) with an uplink to each spine (spine-0,
   spine-1). The routers exchange routes by BGP. A route that arrives through both spines
@@ -71,23 +71,35 @@ checks:
 settle: 20s
 hints:
 - |
-  Routers have a shell and BIRD, like nodes. Which sessions are not Established?
-    podwire exec tor-0 -- birdc show protocols
-    podwire exec tor-1 -- birdc show protocols
+  Routers have a shell and BIRD, like nodes. Which sessions are not `Established`?
+
+  ```sh
+  podwire exec tor-0 -- birdc show protocols
+  podwire exec tor-1 -- birdc show protocols
+  ```
 - |
   Each rack still has one uplink. Is there a spine that knows both racks' subnets,
   172.20.0.0/24 and 172.20.1.0/24?
-    podwire exec spine-0 -- ip route
-    podwire exec spine-1 -- ip route
+
+  ```sh
+  podwire exec spine-0 -- ip route
+  podwire exec spine-1 -- ip route
+  ```
 - |
-  Look at both ends of each failed link. NO-CARRIER means that the other end is down; an
-  interface without the flag UP was shut down on this router.
-    podwire exec tor-1 -- ip link
-    podwire exec spine-1 -- ip link
+  Look at both ends of each failed link. `NO-CARRIER` means that the other end is down; an
+  interface without the flag `UP` was shut down on this router.
+
+  ```sh
+  podwire exec tor-1 -- ip link
+  podwire exec spine-1 -- ip link
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - node: tor-0
   run: ip link set eth1 up

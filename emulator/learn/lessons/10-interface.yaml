@@ -1,7 +1,7 @@
 title: The overlay uses the wrong interface
 scenario: |
   The nodes are virtual machines with two interfaces. Since flannel's manifest was applied
-  again during an upgrade, client on node-0 cannot reach web on node-1. Both nodes are
+  again during an upgrade, `client` on node-0 cannot reach `web` on node-1. Both nodes are
   Ready, and flannel's pods are running.
 concept: |
   flannel sends pod traffic through a VXLAN tunnel between the nodes. Each node picks one
@@ -83,20 +83,32 @@ hints:
 - |
   Find the two ends of the tunnel. Can node-0 ping the other end? Which of node-1's
   addresses can it ping?
-    podwire exec node-0 -- ip -d link show flannel.1
-    podwire exec node-0 -- bridge fdb show dev flannel.1
-    podwire exec node-1 -- ip addr
+
+  ```sh
+  podwire exec node-0 -- ip -d link show flannel.1
+  podwire exec node-0 -- bridge fdb show dev flannel.1
+  podwire exec node-1 -- ip addr
+  ```
 - |
   flannel logs the interface that it has chosen.
-    kubectl -n kube-flannel logs ds/kube-flannel-ds
+
+  ```sh
+  kubectl -n kube-flannel logs ds/kube-flannel-ds
+  ```
 - |
-  flanneld takes the interface from its option --iface, or from the environment variable
-  FLANNELD_IFACE. "kubectl set env" changes the DaemonSet and restarts its pods.
-    kubectl -n kube-flannel get ds kube-flannel-ds -o yaml
+  flanneld takes the interface from its option `--iface`, or from the environment variable
+  `FLANNELD_IFACE`. `kubectl set env` changes the DaemonSet and restarts its pods.
+
+  ```sh
+  kubectl -n kube-flannel get ds kube-flannel-ds -o yaml
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace client 10.3.0.80:80
-    podwire diagnose
+
+  ```sh
+  podwire trace client 10.3.0.80:80
+  podwire diagnose
+  ```
 solution:
 - kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE=eth1
 - kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
@@ -117,9 +129,9 @@ shortcuts:
       bridge fdb replace $mac dev flannel.1 dst 192.168.56.11
 explanation: |
   The upgrade replaced the DaemonSet with the stock one, which names no interface. flannel
-  fell back to eth0, which has the default route but leads only to each machine's NAT
+  fell back to `eth0`, which has the default route but leads only to each machine's NAT
   router. The nodes stayed Ready, because the API server is reached on another path.
 
   This is the usual failure of a cluster on Vagrant or VirtualBox, and of servers with a
-  separate storage network. Calico has the same choice, in IP_AUTODETECTION_METHOD. Keep
+  separate storage network. Calico has the same choice, in `IP_AUTODETECTION_METHOD`. Keep
   the setting in the manifest that you apply, so that an upgrade does not remove it.

@@ -1,10 +1,10 @@
 title: IPv4 works, IPv6 does not
 scenario: |
   The security team requires that node-1 does not answer pings. After someone simplified
-  its firewall, the dual-stack Service web is reachable over IPv4 only.
+  its firewall, the dual-stack Service `web` is reachable over IPv4 only.
 concept: |
   In a dual-stack cluster, each pod has an address of each family, and each node has two
-  sets of routes, neighbors and firewall rules: ip -6 and ip6tables show the second.
+  sets of routes, neighbors and firewall rules: `ip -6` and ip6tables show the second.
   Before a host can send a packet, it must find the MAC address of the next hop. IPv4 uses
   ARP for that, which iptables never sees. IPv6 uses neighbor discovery.
 question: Why does IPv6 fail? Repair it, and keep node-1 from answering pings.
@@ -73,21 +73,33 @@ checks:
 hints:
 - |
   Repeat both requests, then compare what node-1 knows about its neighbors in each family:
-    podwire exec node-1 -- ip -4 neigh
-    podwire exec node-1 -- ip -6 neigh
+
+  ```sh
+  podwire exec node-1 -- ip -4 neigh
+  podwire exec node-1 -- ip -6 neigh
+  ```
 - |
-  Watch the bridge while you repeat the IPv6 request. Does web answer node-1? Which
+  Watch the bridge while you repeat the IPv6 request. Does `web` answer node-1? Which
   protocol carries these messages?
-    kubectl exec client -- curl -6 -s -m 10 http://web &
-    podwire exec node-1 -- tcpdump -c 6 -ni cni0 ip6
+
+  ```sh
+  kubectl exec client -- curl -6 -s -m 10 http://web &
+  podwire exec node-1 -- tcpdump -c 6 -ni cni0 ip6
+  ```
 - |
   tcpdump sees a packet before the firewall does. Compare the counters:
-    podwire exec node-1 -- iptables -vnL INPUT
-    podwire exec node-1 -- ip6tables -vnL INPUT
+
+  ```sh
+  podwire exec node-1 -- iptables -vnL INPUT
+  podwire exec node-1 -- ip6tables -vnL INPUT
+  ```
 - |
   Let Podwire follow a packet and examine the cluster:
-    podwire trace -6 client web:80
-    podwire diagnose
+
+  ```sh
+  podwire trace -6 client web:80
+  podwire diagnose
+  ```
 solution:
 - node: node-1
   run: |

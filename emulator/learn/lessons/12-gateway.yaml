@@ -1,8 +1,9 @@
 title: A Gateway ignores a route
 scenario: |
-  The platform team tightened the permissions around its Gateway edge. Since then,
-  shop.example responds with 404, although all pods are Ready. Your HTTPRoute shop sends
-  /pay to the Service pay in the namespace payments, and all other paths to web.
+  The platform team tightened the permissions around its Gateway `edge`. Since then,
+  `shop.example` responds with 404, although all pods are Ready. Your HTTPRoute `shop`
+  sends `/pay` to the Service `pay` in the namespace `payments`, and all other paths to
+  `web`.
 concept: |
   Gateway API divides an entry point among its owners. A Gateway has listeners, and each
   decides which namespaces may attach routes. An HTTPRoute names its Gateway and its
@@ -134,24 +135,36 @@ checks:
     try default RefNotPermitted "can use any Service in payments"
 hints:
 - |
-  The 404 comes from the Gateway, not from web. Read the route's conditions: Accepted
-  is about its Gateway, and ResolvedRefs is about its backends.
-    kubectl get httproute shop -o yaml
+  The 404 comes from the Gateway, not from `web`. Read the route's conditions: `Accepted`
+  is about its Gateway, and `ResolvedRefs` is about its backends.
+
+  ```sh
+  kubectl get httproute shop -o yaml
+  ```
 - |
   Which namespaces does the listener admit, and is yours one of them?
-    kubectl get gateway edge -n infra -o yaml
-    kubectl get namespaces --show-labels
+
+  ```sh
+  kubectl get gateway edge -n infra -o yaml
+  kubectl get namespaces --show-labels
+  ```
 - |
-  A 500 for /pay means an invalid backend. A ReferenceGrant in payments must name the
-  kind and namespace of the route under "from", and the Service under "to".
-  Its apiVersion is gateway.networking.k8s.io/v1beta1. Both fields are lists in its spec,
-  of {group, kind, namespace} and of {group, kind, name}. The group of an HTTPRoute is
-  gateway.networking.k8s.io, and that of a Service is "".
-    kubectl get services,referencegrants -n payments
+  A 500 for `/pay` means an invalid backend. A ReferenceGrant in `payments` must name the
+  kind and namespace of the route under `from`, and the Service under `to`. Its
+  `apiVersion` is `gateway.networking.k8s.io/v1beta1`. Both fields are lists in its spec,
+  of `{group, kind, namespace}` and of `{group, kind, name}`. The group of an HTTPRoute is
+  `gateway.networking.k8s.io`, and that of a Service is `""`.
+
+  ```sh
+  kubectl get services,referencegrants -n payments
+  ```
 - |
   Let Podwire follow a request and examine the cluster:
-    podwire trace client httproute/shop
-    podwire diagnose
+
+  ```sh
+  podwire trace client httproute/shop
+  podwire diagnose
+  ```
 solution:
 - &label {kubectl: label namespace default edge=allowed}
 - *grant
@@ -191,10 +204,10 @@ shortcuts:
           backendRefs: [{name: pay, port: 80}]
 explanation: |
   Two permissions were missing. The listener admits only namespaces with the label
-  edge=allowed, so the route was not accepted, and the Gateway had no rule for the
-  host: 404. Behind that, no ReferenceGrant let the route use the Service in payments,
-  and a rule with an invalid backend responds with 500.
+  `edge=allowed`, so the route was not accepted, and the Gateway had no rule for the host:
+  404. Behind that, no ReferenceGrant let the route use the Service in `payments`, and a
+  rule with an invalid backend responds with 500.
 
   A reference across namespaces always needs the consent of the other side, and real
-  controllers behave the same way. kubectl apply succeeds without it, so read a route's
+  controllers behave the same way. `kubectl apply` succeeds without it, so read a route's
   conditions after every change.

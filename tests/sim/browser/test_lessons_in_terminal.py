@@ -9,6 +9,7 @@ import pytest
 
 from podwire.emulator.learn import catalog, text
 from podwire.emulator.learn.lesson import parse
+from podwire.emulator.learn.prose.commands import commands_in
 from tests.support.browser_session import PROMPT, Page
 
 # What the shell, kubectl and podwire print when they cannot run a command at all.
@@ -40,7 +41,8 @@ def try_command(page: Page, command: str) -> str:
 def test_printed_commands_work_and_the_solution_solves_the_lesson(name: str) -> None:
     source = catalog.read_source(name)
     lesson = parse(source, name)
-    hinted = [line for hint in lesson.hints for line in hint.splitlines() if line.startswith("  ")]
+    hinted = [command.text for hint in lesson.hints for command in commands_in(hint)]
+    assert hinted
     with contextlib.closing(Page()) as page:
         page.start(name=name, lesson=source, edits=True)
         for command in (*lesson.look.splitlines(), *hinted):
