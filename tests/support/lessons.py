@@ -1,4 +1,4 @@
-"""The example lesson of docs/lessons.md, and helpers that play a lesson in virtual time."""
+"""The examples of docs/writing-lessons.md, and helpers that play a lesson in virtual time."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from podwire.emulator.learn.exercise import Exercise
 
 PAGE = Path(__file__).parents[2] / "docs" / "lessons.md"
-EXAMPLE = PAGE.read_text().partition("```yaml\n")[2].partition("```")[0]
 MANUAL = PAGE.with_name("writing-lessons.md").read_text()
+EXAMPLE = MANUAL.partition("```yaml\n")[2].partition("```")[0]
 WALKTHROUGH = MANUAL.partition("````yaml\n")[2].partition("````")[0]
 
 

@@ -162,7 +162,7 @@ def test_hints_come_one_by_one(directory: Path, capsys: pytest.CaptureFixture[st
     assert "Hint 2" not in capsys.readouterr().out
     for _ in range(2):
         assert main(["learn", "hint"]) == 0
-        assert 'Hint 2 of 2: Run "podwire trace --name lesson client' in capsys.readouterr().out
+        assert "Hint 2 of 2: Run `podwire trace --name lesson client" in capsys.readouterr().out
 
 
 def test_a_lesson_in_progress_is_kept(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
