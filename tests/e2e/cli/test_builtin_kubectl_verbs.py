@@ -150,6 +150,7 @@ events -n past --types=warning --no-headers
 events -n past -o jsonpath={{.items[*].type}}
 events -n past --for pod/nosuch
 events -A --for pod/nosuch
+events -n past -o go-template --template='{{{{range .items}}}}{{{{.type}}}} {{{{end}}}}'
 events --for web
 events --types=Error
 events {ROBOT}
@@ -190,7 +191,7 @@ debug web --image=busybox --target=nosuch -c lost
 debug web --image=busybox -c main
 debug web --image=busybox --custom=nosuch.json
 debug web --image=busybox {ROBOT}
-debug web --image=busybox -f pod.yaml
+debug web --image=busybox -f -
 debug web --copy-to=copy
 debug web --copy-to=copy -- sh
 debug web --copy-to=copy -c other -- sh
@@ -375,7 +376,7 @@ def _tree(root: Path) -> dict[str, Any]:
 
 def test_cp_copies_the_same_files(kubectl: Kubectls, tmp_path: Path) -> None:
     (tmp_path / "site/empty").mkdir(parents=True)
-    (tmp_path / "site/large").write_bytes(bytes(range(256)) * 1000)
+    (tmp_path / "site/large").write_bytes(bytes(range(256)) * 1001)
     (tmp_path / "site" / ("long é" * 20)).write_bytes(b"")
     (tmp_path / "site/run.sh").write_text("true\n")
     (tmp_path / "site/run.sh").chmod(0o755)

@@ -33,6 +33,7 @@ def page() -> Iterator[Page]:
         ("auth whoami --as=jane --as-group=a", 0, "jane\nGroups      [a system:authenticated]"),
         ("auth can-i get pods --as-group=a", 1, "--as-group requires --as"),
         ("auth can-i get pods --as=jane", 0, "Warning: this cluster runs without RBAC"),
+        ("events -n empty -o nosuch", 1, "unable to match a printer"),
         ("auth reconcile", 1, "reconcile"),
         ("create cm new --dry-run=client -o yaml | kubectl diff -f -", 1, "\n+  name: new\n"),
         ("debug web --attach --image=busybox -- wget -qO- localhost", 0, "Welcome to nginx!"),

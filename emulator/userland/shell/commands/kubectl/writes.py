@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, patches
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
@@ -51,6 +53,25 @@ async def send_patch(
         return patches.patched(obj, patch, type_)
     path = kind.path_of(obj, subresource)
     return await kube.request("PATCH", path, params=params, body=patch, content=PATCH_TYPES[type_])
+
+
+async def send_applied(
+    kube: Session, path: str, before: Object, wanted: Object, params: dict[str, str]
+) -> Object:
+    """Patch an object from its last applied manifest to a new one; return the result."""
+
+    async def send_as(type_: str) -> Object:
+        patch = applying.patch(before, wanted, merges_lists=type_ == "strategic")
+        content = PATCH_TYPES[type_]
+        return await kube.request("PATCH", path, params=params, body=patch, content=content)
+
+    try:
+        return await send_as("strategic")
+    except ApiError as error:
+        if error.status != HTTPStatus.UNSUPPORTED_MEDIA_TYPE:
+            raise
+    # Custom resources do not support strategic patches.
+    return await send_as("merge")
 
 
 def report(

@@ -18,14 +18,17 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     WRITING,
     Verb,
 )
-from podwire.emulator.userland.shell.commands.kubectl.writes import create_object, report
+from podwire.emulator.userland.shell.commands.kubectl.writes import (
+    create_object,
+    report,
+    send_applied,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
-UNSUPPORTED_MEDIA_TYPE: Final = 415
 WARNING: Final = (
     "Warning: resource {plural}/{name} is missing the "
     "kubectl.kubernetes.io/last-applied-configuration annotation which is required by kubectl "
@@ -104,19 +107,7 @@ async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> Objec
         kube.ctx.err(text.format(plural=resource.plural, name=name))
     wanted = applying.with_record(obj)
     path = resource.path(live["metadata"].get("namespace", ""), name)
-
-    async def send(type_: str) -> Object:
-        patch = applying.patch(before or {}, wanted, merges_lists=type_ == "strategic")
-        params, content = kube.write_params(), PATCH_TYPES[type_]
-        return await kube.request("PATCH", path, params=params, body=patch, content=content)
-
-    try:
-        return await send("strategic")
-    except ApiError as error:
-        if error.status != UNSUPPORTED_MEDIA_TYPE:
-            raise
-    # Custom resources do not support strategic patches.
-    return await send("merge")
+    return await send_applied(kube, path, before or {}, wanted, kube.write_params())
 
 
 VERB: Final = Verb(

@@ -6,10 +6,16 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
-from podwire.emulator.userland.shell.commands.kubectl.core import access, output
+from podwire.emulator.userland.shell.commands.kubectl.core import access
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    PRINTING,
+    SWITCH,
+    Verb,
+    group,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -23,36 +29,6 @@ RESOURCE_VERBS: Final = (
 URL_VERBS: Final = ("get", "put", "post", "head", "options", "delete", "patch", "*")
 # Rules name these, but no server lists them.
 UNLISTED_RESOURCES: Final = ("*", "users", "groups")
-CAN_I_OPTIONS: Final = {
-    "all-namespaces": Option("A", switch=True),
-    "quiet": Option("q", switch=True),
-    "subresource": Option(),
-    "list": SWITCH,
-    "no-headers": SWITCH,
-}
-WHOAMI_OPTIONS: Final = {"output": OUTPUT}
-
-
-async def auth(kube: Session) -> int:
-    """Run a subcommand."""
-    match kube.args.words:
-        case ["can-i", *operands]:
-            _reject_flags(kube, "can-i", *WHOAMI_OPTIONS)
-            return await (_list_rules if kube.args.on("list") else _can_i)(kube, operands)
-        case ["whoami", *_]:
-            _reject_flags(kube, "whoami", *CAN_I_OPTIONS)
-            return await _whoami(kube)
-        case [other, *_]:
-            raise UsageError(f"'kubectl auth {other}' is not emulated; use can-i or whoami")
-    raise UsageError("you must specify a subcommand: can-i or whoami")
-
-
-def _reject_flags(kube: Session, subcommand: str, *names: str) -> None:
-    for name in names:
-        if name in kube.args.options:
-            raise UsageError(
-                f"unknown flag: --{name}\nSee 'kubectl auth {subcommand} --help' for usage."
-            )
 
 
 async def _review(kube: Session, plural: str, spec: Object | None) -> tuple[Kind, Object]:
@@ -64,14 +40,17 @@ async def _review(kube: Session, plural: str, spec: Object | None) -> tuple[Kind
     return kind, await kube.request("POST", kind.resource.path(""), body=body)
 
 
-async def _can_i(kube: Session, operands: list[str]) -> int:
+async def _can_i(kube: Session) -> int:
+    """Print whether the user may do something; return 1 if not."""
     args = kube.args
-    if len(operands) != 2:
+    if args.on("list"):
+        return await _list_rules(kube)
+    if len(args.words) != 2:
         raise UsageError(
             "you must specify two arguments: verb resource or verb resource/resourceName.\n"
             "See 'kubectl auth can-i -h' for help and examples."
         )
-    verb, target = operands
+    verb, target = args.words
     if not target.startswith("/"):
         spec = {"resourceAttributes": {"verb": verb, **await _resource_attributes(kube, target)}}
         is_known = verb in RESOURCE_VERBS or args.on("all-namespaces")
@@ -103,23 +82,23 @@ async def _resource_attributes(kube: Session, target: str) -> dict[str, str]:
     }
     kind = next((each for each in await kube.kinds() if each.is_called(type_name)), None)
     if kind is None:
-        plural, _, group = type_name.lower().partition(".")
+        plural, _, api_group = type_name.lower().partition(".")
         problem = f"the server doesn't have a resource type '{plural}'"
         is_doubtful = type_name.lower() not in UNLISTED_RESOURCES
     else:
-        plural, group = kind.resource.plural, kind.resource.group
-        attributes |= {"resource": plural, "group": group}
+        plural, api_group = kind.resource.plural, kind.resource.group
+        attributes |= {"resource": plural, "group": api_group}
         problem = f"resource '{plural}' is not namespace scoped"
         is_doubtful = bool(kube.namespace) and not kind.resource.namespaced
     if is_doubtful:
-        where = f" in group '{group}'" if group else ""
+        where = f" in group '{api_group}'" if api_group else ""
         kube.ctx.err(f"Warning: {problem}{where}\n\n")
     return attributes
 
 
-async def _list_rules(kube: Session, operands: list[str]) -> int:
+async def _list_rules(kube: Session) -> int:
     args = kube.args
-    if operands:
+    if args.words:
         raise UsageError("list option must be specified with no arguments")
     if args.on("quiet") or args.on("all-namespaces") or args.text("subresource"):
         raise UsageError(
@@ -136,21 +115,32 @@ async def _list_rules(kube: Session, operands: list[str]) -> int:
 
 
 async def _whoami(kube: Session) -> int:
-    format_ = kube.args.text("output")
+    format_ = output_format(kube)
     kind, review = await _review(kube, "selfsubjectreviews", None)
     if format_ == "name":
         raise UsageError("a SelfSubjectReview has no name")
     if format_:
-        kube.ctx.out(output.render(format_, [(kind, review)], kube.release, is_list=False))
+        print_objects(kube, [(kind, review)], is_list=False)
     else:
         rows = access.identity_rows(review["status"]["userInfo"])
         kube.ctx.out(Columns(kube.release.min_width).align(rows))
     return 0
 
 
-VERB: Final = Verb(
-    auth,
-    {**CAN_I_OPTIONS, **WHOAMI_OPTIONS},
-    "kubectl auth can-i (VERB (TYPE | TYPE/NAME | URL) | --list) [options]\n"
-    "  kubectl auth whoami [-o FORMAT]",
+VERB: Final = group(
+    "auth",
+    {
+        "can-i": Verb(
+            _can_i,
+            {
+                "all-namespaces": Option("A", switch=True),
+                "quiet": Option("q", switch=True),
+                "subresource": Option(),
+                "list": SWITCH,
+                "no-headers": SWITCH,
+            },
+            "kubectl auth can-i (VERB (TYPE | TYPE/NAME | URL) | --list) [options]",
+        ),
+        "whoami": Verb(_whoami, PRINTING, "kubectl auth whoami [-o FORMAT]"),
+    },
 )

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.objects import dig
-from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, differences
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
@@ -16,6 +15,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
 )
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.writes import send_applied
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 # Dry runs for an object that controllers keep changing, as many as kubectl's.
 MAX_TRIES: Final = 4
-UNSUPPORTED_MEDIA_TYPE: Final = 415
 
 
 async def diff(kube: Session) -> int:
@@ -80,26 +79,18 @@ async def _merged(kube: Session, kind: Kind, obj: Object, live: Object | None) -
     args, path = kube.args, kind.path_of(obj)
     manager = "kubectl" if args.on("server-side") else "kubectl-client-side-apply"
     params = {"dryRun": "All", "fieldManager": args.text("field-manager") or manager}
-
-    async def patch(body: Object, patch_type: str) -> Object:
-        content = PATCH_TYPES[patch_type]
-        return await kube.request("PATCH", path, params=params, body=body, content=content)
-
     if args.on("server-side"):
         params["force"] = "true" if args.on("force-conflicts") else "false"
-        return await patch(obj, "apply")
+        return await kube.request(
+            "PATCH", path, params=params, body=obj, content=PATCH_TYPES["apply"]
+        )
     if live is None:
         collection = kind.resource.path(obj["metadata"].get("namespace", ""))
         return await kube.request("POST", collection, params=params, body=obj)
     # The annotation that records the manifest would only repeat each difference.
     before, wanted = applying.last_applied(live) or {}, applying.with_record(obj)
     del wanted["metadata"]["annotations"][applying.LAST_APPLIED]
-    try:
-        return await patch(applying.patch(before, wanted, merges_lists=True), "strategic")
-    except ApiError as error:
-        if error.status != UNSUPPORTED_MEDIA_TYPE:  # as for custom resources
-            raise
-    return await patch(applying.patch(before, wanted, merges_lists=False), "merge")
+    return await send_applied(kube, path, before, wanted, params)
 
 
 VERB: Final = Verb(

@@ -8,13 +8,13 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.resource import EVENTS
 from podwire.emulator.kube.client.responses import watch_event
-from podwire.emulator.userland.shell.commands.kubectl.core import output
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import without_managed_fields
 from podwire.emulator.userland.shell.commands.kubectl.core.events import HEADINGS, last_seen, row
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
+from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
-from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import PRINTING, SWITCH, Verb
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -77,8 +77,8 @@ class _Printer:
         self._is_first = True
 
     def print(self, events: list[Object]) -> None:
-        if self._kube.args.text("output"):
-            self._kube.ctx.out(self._document(events))
+        if output_format(self._kube):
+            self._print_objects(events)
         else:
             self._kube.ctx.out(self._table(events))
         self._is_first = False
@@ -89,17 +89,15 @@ class _Printer:
         rows += [row(event, now) for event in events]
         return self._columns.align(each if args.on("all-namespaces") else each[1:] for each in rows)
 
-    def _document(self, events: list[Object]) -> str:
-        format_ = self._kube.args.text("output")
-        objects = [
-            without_managed_fields({"apiVersion": "v1", "kind": "Event", **event})
-            for event in events
-        ]
-        if format_ != "name" and not self._kube.args.on("watch"):
+    def _print_objects(self, events: list[Object]) -> None:
+        kube = self._kube
+        objects = [{"apiVersion": "v1", "kind": "Event", **event} for event in events]
+        if not kube.args.on("show-managed-fields"):
+            objects = [without_managed_fields(each) for each in objects]
+        has_one_line_each = output_format(kube).startswith(("name", "custom-columns"))
+        if not has_one_line_each and not kube.args.on("watch"):
             objects = [{"apiVersion": "v1", "kind": "EventList", "metadata": {}, "items": objects}]
-        found = [(self._kind, each) for each in objects]
-        separator = "---\n" if format_ == "yaml" and not self._is_first else ""
-        return separator + output.render(format_, found, self._kube.release, is_list=False)
+        print_objects(kube, [(self._kind, each) for each in objects], is_list=False)
 
 
 VERB: Final = Verb(
@@ -110,7 +108,7 @@ VERB: Final = Verb(
         "all-namespaces": Option("A", switch=True),
         "watch": Option("w", switch=True),
         "no-headers": SWITCH,
-        "output": OUTPUT,
+        **PRINTING,
     },
     "kubectl events [--for TYPE/NAME] [--types=Normal,Warning] [--watch] [options]",
 )
