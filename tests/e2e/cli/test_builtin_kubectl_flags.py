@@ -198,12 +198,28 @@ SCRIPTS: Final = {
         ! get pod dns --template='{{index .spec.containers 1}}'
         get pod dns -o go-template
         get pod dns -o jsonpath-as-json={..containerPort}
-        config view --minify -o jsonpath={.contexts[*].name}
         api-resources --verbs=create --api-group=authorization.k8s.io -o name
+        """,
+    "config": """
+        config set-cluster z --server=https://z.test --certificate-authority=/no/ca.pem
+        config set-cluster y --server=https://y.test --certificate-authority=one.yaml --embed-certs
+        config set-cluster x --server=https://x.test --insecure-skip-tls-verify
+        config set-credentials u --token=secret
+        config set-context c --cluster=y --user=u
+        config use-context c
+        config set-context --current -n shop
+        config get-contexts
+        config view --minify --flatten
+        ! config delete-cluster other
+        config delete-cluster t
+        config delete-user t
+        config get-users
+        config view
         """,
 }
 DRAWN: Final = re.compile(
-    r"(?<=serve-hostname-)\w{5}|(?<=uid: ).*|(?<=\"resourceVersion\":\")\d+", re.MULTILINE
+    r"(?<=serve-hostname-)\w{5}|\S+/config$|(?<=uid: ).*|(?<=\"resourceVersion\":\")\d+",
+    re.MULTILINE,
 )
 
 

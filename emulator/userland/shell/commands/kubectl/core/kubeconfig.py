@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 _LISTS: Final = {"clusters": "cluster", "contexts": "context", "users": "user"}
-_FILES: Final = ("certificate-authority", "client-certificate", "client-key")
+FILE_FIELDS: Final = ("certificate-authority", "client-certificate", "client-key")
 
 
 def paths(env: Mapping[str, str], cwd: str, given: str) -> tuple[list[str], bool]:
@@ -32,10 +32,11 @@ def paths(env: Mapping[str, str], cwd: str, given: str) -> tuple[list[str], bool
     return [posixpath.join(env.get("HOME") or "/", ".kube/config")], False
 
 
-def read(texts: Mapping[str, str], read_file: Read) -> dict[str, Any]:
+def read(texts: Mapping[str, str], read_file: Read | None) -> dict[str, Any]:
     """One document of several kubeconfigs, whose first entries of a name count.
 
-    ``texts`` are the files by path.  Raises UsageError.
+    ``texts`` are the files by path.  With ``read_file``, the files that they name are embedded.
+    Raises UsageError.
     """
     merged: dict[str, Any] = {name: [] for name in _LISTS}
     for path, text in texts.items():
@@ -51,16 +52,17 @@ def read(texts: Mapping[str, str], read_file: Read) -> dict[str, Any]:
         for name, inner in _LISTS.items():
             for entry in document.get(name) or ():
                 if isinstance(entry, dict) and isinstance(entry.get(inner), dict):
-                    _embed(entry[inner], posixpath.dirname(path), read_file)
+                    if read_file is not None:
+                        embed(entry[inner], posixpath.dirname(path), read_file)
                     merged[name].append(entry)
         merged.setdefault("current-context", document.get("current-context") or "")
         merged["current-context"] = merged["current-context"] or document.get("current-context")
     return merged
 
 
-def _embed(section: dict[str, Any], directory: str, read_file: Read) -> None:
+def embed(section: dict[str, Any], directory: str, read_file: Read) -> None:
     """Put the content of the machine's files in the place of their names."""
-    for field in _FILES:
+    for field in FILE_FIELDS:
         if name := section.pop(field, None):
             data = _content(posixpath.join(directory, str(name)), read_file)
             section.setdefault(f"{field}-data", base64.b64encode(data).decode())

@@ -25,12 +25,6 @@ _OF_ANOTHER: Final = {
 }
 # By command: the flags that only some subcommands read, and those subcommands.
 _OF_SUBCOMMANDS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
-    "config": {
-        "raw": ("view",),
-        "minify": ("view",),
-        "output": ("view", "get-contexts"),
-        **dict.fromkeys(("current", "cluster", "user"), ("set-context",)),
-    },
     "rollout": {
         "watch": ("status",),
         "timeout": ("status",),
