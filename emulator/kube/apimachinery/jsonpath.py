@@ -183,7 +183,8 @@ def _elements(value: list[Any], inside: str) -> Iterator[Any]:
         if ":" in inside:
             yield from value[slice(*(int(each) if each else None for each in inside.split(":")))]
             return
-        for number in map(int, inside.split(",")):
+        # As in kubectl, "[]" selects the first element.
+        for number in map(int, (inside or "0").split(",")):
             if not -len(value) <= number < len(value):
                 raise UsageError(
                     f"error executing jsonpath: array index out of bounds: index {number}, "

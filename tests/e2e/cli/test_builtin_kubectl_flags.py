@@ -197,7 +197,11 @@ SCRIPTS: Final = {
         get pod dns --template='{{.metadata.labels.a-b}}'
         ! get pod dns --template='{{index .spec.containers 1}}'
         get pod dns -o go-template
+        get pod dns -L missing,app
         get pod dns -o jsonpath-as-json={..containerPort}
+        get pod dns -o jsonpath={.spec.containers[].image}
+        delete pod dns --force --dry-run=client
+        delete pod dns --force
         api-resources --verbs=create --api-group=authorization.k8s.io -o name
         """,
     "config": """
@@ -218,7 +222,7 @@ SCRIPTS: Final = {
         """,
 }
 DRAWN: Final = re.compile(
-    r"(?<=serve-hostname-)\w{5}|\S+/config$|(?<=uid: ).*|(?<=\"resourceVersion\":\")\d+",
+    r"(?<=serve-hostname-)\w{5}|\S+/config$|\b\d+s +|(?<=uid: ).*|(?<=\"resourceVersion\":\")\d+",
     re.MULTILINE,
 )
 

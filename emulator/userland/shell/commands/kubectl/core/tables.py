@@ -32,6 +32,8 @@ class Style:
     labels: bool = False
     label_columns: tuple[str, ...] = ()
     prefix: str = ""
+    # What a label's column shows for an object without that label.
+    missing_label: str = "<none>"
 
 
 class TablePrinter:
@@ -76,7 +78,7 @@ class TablePrinter:
         labels = metadata.get("labels") or {}
         if style.namespaces:
             cells.insert(0, metadata.get("namespace") or "")
-        cells += [labels.get(label) or "<none>" for label in style.label_columns]
+        cells += [labels.get(label) or style.missing_label for label in style.label_columns]
         if style.labels:
             cells.append(format_labels(labels))
         return cells

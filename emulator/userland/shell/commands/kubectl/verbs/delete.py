@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 
 # How often a deleted object is asked for until it is gone.
 POLL_S: Final = 0.1
+FORCE_WARNING: Final = (
+    "Warning: Immediate deletion does not wait for confirmation that the running resource has "
+    "been terminated. The resource may continue to run on the cluster indefinitely.\n"
+)
 
 
 async def delete(kube: Session) -> int:
@@ -34,6 +38,8 @@ async def delete(kube: Session) -> int:
     args, status = kube.args, 0
     limit_s = args.duration_s("timeout", 0)
     options, is_client_only = _options(kube), kube.is_client_only
+    if args.on("force") and _grace(kube) == 0 and kube.release.is_current:
+        kube.ctx.err(FORCE_WARNING)
     deleted: list[tuple[str, str]] = []
     for kind, namespace, name in await _chosen(kube):
         path = kind.resource.path(namespace, name)

@@ -183,6 +183,7 @@ class _Tables:
             labels=args.on("show-labels"),
             label_columns=tuple(args.all("label-columns")),
             prefix=prefix,
+            missing_label="" if release.is_current else "<none>",
         )
         return tables.TablePrinter(style, release.min_width)
 
