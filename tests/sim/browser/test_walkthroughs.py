@@ -28,6 +28,7 @@ def verify(source: str) -> list[str]:
     return lines
 
 
+@pytest.mark.thorough("calico-tour")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", catalog.WALKTHROUGHS)
 def test_a_built_in_walkthrough_works(name: str, capsys: pytest.CaptureFixture[str]) -> None:
