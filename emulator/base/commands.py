@@ -22,6 +22,7 @@ DEFAULT_CLUSTER: Final = "podwire"
 # Set by "podwire env": the cluster of the commands that name none.
 CLUSTER_VARIABLE: Final = "PODWIRE_CLUSTER"
 _suggested_cluster: Final = ContextVar("suggested_cluster", default="")
+_is_in_browser: Final = ContextVar("is_in_browser", default=False)
 # Inside single quotes, fish interprets a backslash only before another one or a quote.  Such a
 # backslash is written outside the quotes, where all shells agree.
 _ESCAPE_IN_FISH: Final = re.compile(r"\\(?=[\\'])")
@@ -75,6 +76,24 @@ def suggesting_for(cluster: str) -> Generator[None]:
         _suggested_cluster.reset(token)
 
 
+def advise(text: str, *, in_browser: str) -> str:
+    """Return advice that needs an installed Podwire or the host, or its variant for the page."""
+    return in_browser if _is_in_browser.get() else text
+
+
+@contextlib.contextmanager
+def advising_in_browser() -> Generator[None]:
+    """Make ``advise`` address the page's user in this block, and in the clusters that it starts.
+
+    The platform does not decide this: a replay under CPython must print what the page printed.
+    """
+    token = _is_in_browser.set(True)
+    try:
+        yield
+    finally:
+        _is_in_browser.reset(token)
+
+
 def selected_cluster() -> str:
     """Return the name that a command without ``--name`` uses in this shell; it may be invalid."""
     return os.environ.get(CLUSTER_VARIABLE) or DEFAULT_CLUSTER
@@ -100,6 +119,8 @@ def how_to_restart() -> str:
 
 def log_of(component: str, *, is_supervised: bool) -> str:
     """Return where a component's log is; only a supervised cluster has log files."""
+    if _is_in_browser.get():
+        return str(suggest("exec", component, "--", "journalctl"))
     if is_supervised:
         return str(suggest("logs", component))
     return f"see the terminal or container of {component}"

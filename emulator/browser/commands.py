@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
-from podwire.emulator.base.commands import DEFAULT_CLUSTER, suggesting_for
+from podwire.emulator.base.commands import DEFAULT_CLUSTER, advising_in_browser, suggesting_for
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.waits import run_until_set
@@ -56,6 +56,7 @@ _INSTEAD: Final = {
     "status": "the map shows the machines and their faults",
     "ui": "the map is on this page",
     "capture": "use tcpdump on a node or in a pod",
+    "images": "kubectl describe lists the built-in images for a pod whose image is unknown",
     "env": "this shell's kubectl already uses the cluster",
 }
 
@@ -107,7 +108,7 @@ async def _completed(work: Coroutine[Any, Any, int]) -> Completed:
     """Collect what a subcommand prints, and turn its errors into exit codes as ``main`` does."""
     out, err = io.StringIO(), io.StringIO()
     try:
-        with suggesting_for(""):
+        with suggesting_for(""), advising_in_browser():
             code = await _printing_to(work, out, err)
     except SystemExit as error:  # argparse has printed help or an error
         code = 2 if error.code else 0

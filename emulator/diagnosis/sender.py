@@ -16,7 +16,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.diagnosis.core import earlier_releases
@@ -117,7 +117,10 @@ class Sender:
         try:
             await check_node(machine, self._transport, is_supervised=self._is_supervised)
             if not machine["ready"]:
-                raise PodwireError(f"{name} is not running; see '{suggest('status')}'")
+                raise PodwireError(
+                    f"{name} is not running; see "
+                    + advise(f"'{suggest('status')}'", in_browser="the map")
+                )
             node = NodeClient(machine["control"], self._transport)
             self.nodes[name] = await self._stack.enter_async_context(node)
         except PodwireError as error:

@@ -9,7 +9,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.core.fault_state import matches
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.kube.apimachinery import labels
@@ -93,7 +93,7 @@ def laptop_hint(name: str) -> str:
     """Return how to start the laptop if this unknown name means it, otherwise ""."""
     start = suggest("exec", "laptop", "--", "true")
     hint = f"; in a cluster of 'podwire up', start the laptop with '{start}'"
-    return hint if name == "laptop" else ""
+    return advise(hint, in_browser="") if name == "laptop" else ""
 
 
 class Resolver:

@@ -9,6 +9,7 @@ import hashlib
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import advise
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY, Reference
 from podwire.emulator.userland.workloads.image import NoSuchTagError, PulledImage
@@ -106,12 +107,13 @@ class ImageRegistry:
         """Which images there are, and why those of other packages may be missing."""
         names = (module.rpartition(".")[2].replace("_", "-") for module in self._modules)
         problems = self._installed.problems if self._installed is not None else ()
-        return (
-            "this cluster does not download images: 'podwire images' lists the built-in ones "
-            f"({', '.join(names)}), {self._own_images}, and a Python package can add images "
-            "through the entry point podwire.images",
-            *problems,
+        listed = ", ".join(names)
+        supply = advise(
+            f"'podwire images' lists the built-in ones ({listed}), {self._own_images}, and a "
+            "Python package can add images through the entry point podwire.images",
+            in_browser=f"use a built-in one ({listed})",
         )
+        return (f"this cluster does not download images: {supply}", *problems)
 
 
 def _load(module: str) -> Image:

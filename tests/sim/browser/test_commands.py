@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from podwire.emulator.base.commands import advising_in_browser
 from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.browser.commands import podwire_command, run_podwire
 from podwire.emulator.cli import overview
@@ -99,6 +100,20 @@ def test_commands_run_on_machines_and_in_pods() -> None:
         async with cluster() as (_, shell):
             assert {line: (await shell(line))[:2] for line in expected} == expected
             assert (await shell("podwire exec node-1 -- sleep 600", 1)).exit_code == 130
+
+    simulate(scenario)
+
+
+def test_advice_needs_nothing_outside_the_page() -> None:
+    async def scenario(_: object) -> None:
+        with advising_in_browser():
+            async with cluster() as (_, shell):
+                await shell("kubectl run odd --image=example/odd; sleep 5")
+                events = (await shell("kubectl describe pod odd")).stdout
+                found = (await shell("podwire diagnose")).stdout
+        assert "use a built-in one (" in events
+        assert "Use a built-in image" in found
+        assert "podwire images" not in events + found
 
     simulate(scenario)
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.attempt import UNANSWERED, Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, pod_changes, server
@@ -388,7 +388,8 @@ class _LookupCase:
         if finding := self._cause_of_delay():
             return replace(finding, cause=f"{symptom}. {finding.cause}")
         cause = f"{symptom}: DNS queries or their responses are lost or late"
-        remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
+        capture = advise(str(suggest("capture")), in_browser="tcpdump -ni any port 53")
+        remedy = f"Trace it again, or watch the queries with '{capture}'"
         about = Subject("Name", lookup.name)
         return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, about)
 

@@ -7,10 +7,11 @@ The name may stand for a Service that does not exist, for one without an address
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.agents.controllers.shared.core.backends import is_headless
+from podwire.emulator.base.commands import advise
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import (
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.dns_review import DnsAnswer
     from podwire.emulator.kube.changes.undo import Undo
+
+_NO_INTERNET: Final = "Use the name of a Service: a cluster in the browser has no Internet access"
 
 
 class ServiceName(NamedTuple):
@@ -342,10 +345,13 @@ def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidenc
         remedy = f"Give {answer['answered_by']} a server that it can reach: {server.SHOW_COREFILE}"
     elif lookup.error == "REFUSED":
         reason = "the cluster has no upstream name server"
-        remedy = "Set 'externalDNS: true' in the cluster file"
+        remedy = advise("Set 'externalDNS: true' in the cluster file", in_browser=_NO_INTERNET)
     else:
         reason = f"the upstream name server does not answer ({lookup.error})"
-        remedy = "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream"
+        remedy = advise(
+            "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream",
+            in_browser=_NO_INTERNET,
+        )
     cause = f"{lookup.name} is not a Service of the cluster, and {reason}"
     return Finding(kind, depth, cause, remedy, Subject("Name", lookup.name))
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.datapath.loss import losses_of
 from podwire.emulator.diagnosis.core.fabric import Crossing
@@ -169,7 +169,10 @@ class _FabricLoss:
         if not addresses.is_unused(self._address, self._evidence):
             return None
         cause = f"No machine has the address {self._address}."
-        remedy = f"Use the address or name of a machine: {suggest('status')}"
+        remedy = advise(
+            f"Use the address or name of a machine: {suggest('status')}",
+            in_browser="Use the address or name of a machine: kubectl get nodes -o wide",
+        )
         subject = Subject("Address", self._address)
         finding = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
         return causing(finding, f"{router} cannot deliver to it")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import log_of
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.finding import Depth, Subject
 from podwire.emulator.diagnosis.core.history.losses import histories
@@ -82,6 +82,7 @@ def last_injection_s(evidence: Evidence) -> float:
 def _session(node: str, record: LapseRecord, periods: list[Period]) -> Lapsing:
     peer = record["subject"]
     article = "the " if peer.endswith(" server") else ""
+    log = log_of(node, is_supervised=True)
     return Lapsing(
         subject=Subject("Machine", node),
         node=node,
@@ -91,7 +92,7 @@ def _session(node: str, record: LapseRecord, periods: list[Period]) -> Lapsing:
         name=f"{node}'s {_SESSIONS[record['kind']]} {article}{peer}",
         participle="gone down",
         why=f"the last error was {quoted(record['detail'])}" if record["detail"] else "",
-        remedy=f"Find out what interrupts it in the node's log: {suggest('logs', node)}",
+        remedy=f"Find out what interrupts it in the node's log: {log}",
     )
 
 

@@ -15,6 +15,7 @@ from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.agents.networkpolicy.core.model import Block, Policy
 from podwire.agents.networkpolicy.core.rulings import is_near_miss, relevant_labels, ruling_of
 from podwire.agents.networkpolicy.core.verdicts import admission
+from podwire.emulator.base.commands import advise
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
@@ -233,7 +234,10 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
         f"{kind} {listed(map(label, policies))} {predicate} the pod network {evidence.network} "
         "does not enforce policies"
     )
-    remedy = "Use Calico, Weave, or flannel with 'networkPolicies: true' in the cluster file"
+    remedy = advise(
+        "Use Calico, Weave, or flannel with 'networkPolicies: true' in the cluster file",
+        in_browser="Start a cluster with Calico or Weave",
+    )
     about = subject("NetworkPolicy", policies[0])
     return Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     Breaks,
@@ -147,7 +147,10 @@ def lost_carriers(evidence: Evidence, roots: Sequence[Obstacle]) -> list[Obstacl
             root.add_effects([f"{nic.node}'s {nic.configured.name} has no carrier."])
         else:
             problem = f"{nic.label} has no carrier"
-            remedy = f"Check that the other end of the link runs and is up: {suggest('status')}"
+            remedy = advise(
+                f"Check that the other end of the link runs and is up: {suggest('status')}",
+                in_browser="Check on the map that the other end of the link runs and is up",
+            )
             unexplained.append(nic.obstacle(FindingKind.NO_CARRIER, problem, remedy))
     return unexplained
 

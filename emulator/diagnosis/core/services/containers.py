@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.commands import advise
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import kubectl, last_warning
@@ -116,14 +117,17 @@ def _not_created(container: _Container) -> PodProblem | None:
     reason = waiting.get("reason", "")
     if reason in _ABOUT_TO_START:
         return None
+    describe = kubectl("describe", container.pod, "pod")
     if reason in _PULL_ERRORS:
         return PodProblem(
             FindingKind.POD_IMAGE,
             f"cannot pull the image {container.spec.get('image')} ({reason})",
-            f"{LOAD_IMAGE}, or use a stand-in with 'podwire up --images unknown=stand-in'; "
-            "if the name is wrong, see the built-in ones: podwire images",
+            advise(
+                f"{LOAD_IMAGE}, or use a stand-in with 'podwire up --images unknown=stand-in'; "
+                "if the name is wrong, see the built-in ones: podwire images",
+                in_browser=f"Use a built-in image; the pod's events list them: {describe}",
+            ),
         )
-    describe = kubectl("describe", container.pod, "pod")
     return PodProblem(
         FindingKind.POD_CONFIGURATION,
         f"cannot start {container.phrase}: {quoted(waiting.get('message', reason))}",

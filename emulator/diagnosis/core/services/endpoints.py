@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.pods import is_finished
-from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.commands import Command, advise, suggest
 from podwire.emulator.diagnosis.core.finding import FindingKind, causing, with_effect
 from podwire.emulator.diagnosis.core.objects import (
     SERVICE_NAME,
@@ -82,7 +82,10 @@ def _why_not_listed(
             return finding
     pod = ready_pods[0]
     cause = f"Pod {label(pod)} is ready, but not yet an endpoint of Service {label(service)}"
-    remedy = f"Try again; if this persists, check the control plane with: {suggest('status')}"
+    remedy = advise(
+        f"Try again; if this persists, check the control plane with: {suggest('status')}",
+        in_browser="Try again; if this persists, check the control plane on the map",
+    )
     return about_service(FindingKind.ENDPOINTS_STALE, service, cause, remedy)
 
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import advise
 from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, with_effect
@@ -219,7 +220,10 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
             cause = (
                 f"{symptom}: its controller's Service {label(service)} has no load balancer address"
             )
-            remedy = "Set loadBalancerPool in the cluster file, or use that Service's node port"
+            remedy = advise(
+                "Set loadBalancerPool in the cluster file, or use that Service's node port",
+                in_browser="Use that Service's node port",
+            )
             if undo := _undo_of_type(service, evidence):
                 cause += f"; this follows a change: {undo.clause}"
                 remedy = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.backends import is_headless
+from podwire.emulator.base.commands import advise
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
@@ -64,7 +65,10 @@ def why_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding
     if pod := evidence.pods_by_address.get(ip):
         if image := missing_image(pod, port):
             cause = f"Pod {label(pod)} runs a stand-in for the unavailable image {image}"
-            remedy = f"{LOAD_IMAGE} and recreate the pod, or use a built-in image"
+            remedy = advise(
+                f"{LOAD_IMAGE} and recreate the pod, or use a built-in image",
+                in_browser="Use a built-in image",
+            )
             stand_in = _about_owner(FindingKind.STAND_IN, ip, cause, remedy, evidence)
             return causing(stand_in, f"nothing listens on {port_text}")
         pod_problem = why_not_ready(pod, evidence)

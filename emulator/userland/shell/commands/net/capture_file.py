@@ -6,6 +6,7 @@ import struct
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.commands import advise
 from podwire.emulator.net.wire import ethernet, ip
 from podwire.emulator.userland.shell.commands.net.packet_filter import Seen
 from podwire.emulator.userland.shell.input import read_input
@@ -114,7 +115,8 @@ class Reader:
         """Return the link type and the snapshot length."""
         magic = await self._read(4, "file header", "")
         if magic == _PCAPNG_MAGIC:
-            raise OptionError("pcapng is not emulated; read the file with tcpdump on the host")
+            instead = advise("read the file with tcpdump on the host", in_browser="use pcap")
+            raise OptionError(f"pcapng is not emulated; {instead}")
         formats = {struct.pack(f"{o}I", n): (o, unit) for o in "<>" for unit, n in _MAGICS.items()}
         if magic not in formats:
             raise OptionError("unknown file format")
