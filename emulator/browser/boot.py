@@ -16,7 +16,7 @@ def boot() -> None:
         raise PodwireError("the replacements for compiled libraries are only for the browser")
     from podwire.emulator.browser.replacements.unavailable import UnavailableLibraries
 
-    for name in ("orjson", "re2", "signal", "ssl"):
+    for name in ("jq", "orjson", "re2", "signal", "ssl"):
         sys.modules[name] = importlib.import_module(f"{__package__}.replacements.{name}")
     sys.meta_path.insert(0, UnavailableLibraries())
     warnings.filterwarnings("ignore", category=RuntimeWarning, module="google_crc32c")  # "slow"

@@ -18,7 +18,7 @@ import zipfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.learn.site import bytecode, checked_file, npm, sources
+from podwire.emulator.learn.site import bytecode, checked_file, npm, sources, wasm_fuel
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,6 +29,7 @@ _SCRIPTS: Final = {
     "pyodide.js": ("pyodide", "pyodide.mjs"),
     "pyodide.asm.js": ("pyodide", "pyodide.asm.mjs"),
     "re2js.js": ("re2js", "build/index.js"),
+    "jq-wasm.js": ("jq-wasm", "dist/chunk-OUKQZV2W.mjs"),
 }
 _STDLIB: Final = "python_stdlib.zip"
 _UNUSED_STDLIB: Final = re.compile(
@@ -47,15 +48,27 @@ standard library is included in part, and may be compiled to bytecode.
 It also contains Emscripten's runtime and musl, both under the MIT license
 (https://github.com/emscripten-core/emscripten/blob/main/LICENSE).
 """
+# The package has only the license of its JavaScript.
+_JQ_NOTICE: Final = """
+It contains jq, Copyright (C) 2012 Stephen Dolan, under the MIT license, with the libraries that jq
+includes (https://github.com/jqlang/jq/blob/master/COPYING), and Oniguruma, Copyright (c) K.Kosako,
+under the two-clause BSD license (https://github.com/kkos/oniguruma/blob/master/COPYING).  Podwire
+has added a counter of function calls to the binary.
+"""
 
 
 def write_runtime(directory: Path, report: Callable[[str], None]) -> None:
     """Replace ``directory/runtime``; raises PodwireError, or OSError if it cannot be written."""
-    packages = {name: npm.fetch(name) for name in ("pyodide", "re2js")}
+    packages = {name: npm.fetch(name) for name in ("pyodide", "re2js", "jq-wasm")}
     files, licenses = sources.collect()
+    files["jq.wasm"] = wasm_fuel.with_fuel(
+        (packages["jq-wasm"] / "dist/build/jq.wasm").read_bytes()
+    )
     archive = _cached_archive(packages["pyodide"], files, report)
     licenses[f"Pyodide {npm.PINS['pyodide'].version}"] = _PYODIDE_NOTICE
     licenses[f"RE2JS {npm.PINS['re2js'].version}"] = (packages["re2js"] / "LICENSE").read_text()
+    jq_license = (packages["jq-wasm"] / "LICENSE").read_text()
+    licenses[f"jq-wasm {npm.PINS['jq-wasm'].version}"] = jq_license + _JQ_NOTICE
 
     runtime = directory / "runtime"
     with contextlib.suppress(FileNotFoundError):
@@ -63,7 +76,8 @@ def write_runtime(directory: Path, report: Callable[[str], None]) -> None:
     runtime.mkdir(parents=True)
     for name, (package, path) in _SCRIPTS.items():
         shutil.copyfile(packages[package] / path, runtime / name)
-    shutil.copyfile(_HERE / "python.js", runtime / "python.js")
+    for name in ("python.js", "jq.js"):
+        shutil.copyfile(_HERE / name, runtime / name)
     # The name changes with the content, so that no browser uses an earlier export's archive.  With
     # ``.gz``, some servers would have the browser decompress it.
     name = f"podwire-{hashlib.sha256(archive).hexdigest()[:16]}.bin"

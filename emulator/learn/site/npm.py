@@ -54,6 +54,12 @@ PINS: Final = {
         "WOyGEw==",
         "7bd7489ed355b62de48d7c4fd3b18558051da6cde0179c13e3d58f210bf87214",
     ),
+    "jq-wasm": Pin(
+        "3.0.0-jq-1.8.2",
+        "sha512-jgWSEBJSd0lYR4Q5Fw8333MxQS5jCRI+g9KwAGL7yK1spwzTJy8C5uOS08wbpKE0Gz8oQYLlRpNLE/W7"
+        "0Ksp2g==",
+        "7bf932b0626c811993442a07610203a564f46cba8395c7103b5485b8980212c6",
+    ),
     "@xterm/xterm": Pin(
         "6.0.0",
         "sha512-TQwDdQGtwwDt+2cgKDLn0IRaSxYu1tSUjgKarSDkUM0ZNiSRXFpjxEsvc/Zgc5kq5omJ+V0a8/kIM2WD"

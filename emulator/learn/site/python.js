@@ -1,11 +1,13 @@
 // Starts Python with Podwire from the archive that bundle.py writes, in a worker or under Node.js.
 
+import { startJq } from "./jq.js";
 import createPyodideModule from "./pyodide.asm.js";
 import { loadPyodide } from "./pyodide.js";
 import { RE2JS } from "./re2js.js";
 
 // The files of the archive that Pyodide loads by itself, from its `indexURL`.
 export const PYODIDE_FILES = ["pyodide.asm.wasm", "python_stdlib.zip"];
+const JQ_BINARY = "jq.wasm";
 const NEWLINE = 10;
 
 /** Returns the files of a compressed archive, by path. */
@@ -54,13 +56,14 @@ export async function startPython(files, manifest, indexURL) {
     env: { PYTHONHASHSEED: "0" },
     async fsInit(FS, { sitePackages }) {
       for (const [path, data] of files) {
-        if (PYODIDE_FILES.includes(path)) continue;
+        if (PYODIDE_FILES.includes(path) || path === JQ_BINARY) continue;
         const target = `${sitePackages}/${path}`;
         FS.mkdirTree(target.slice(0, target.lastIndexOf("/")));
         FS.writeFile(target, data, { canOwn: true });
       }
     },
   });
+  pyodide.registerJsModule("jq_wasm", { run: await startJq(files.get(JQ_BINARY)) });
   pyodide.registerJsModule("re2js", { RE2JS });
   pyodide.registerJsModule("interval_timer", intervalTimer(pyodide));
   pyodide.pyimport("podwire.emulator.browser.boot").boot();

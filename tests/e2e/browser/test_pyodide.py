@@ -18,6 +18,7 @@ from podwire.emulator.learn.site.bundle import write_runtime
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
 from tests.support.effort import is_thorough
 from tests.support.macos.transcript import ON_NODE
+from tests.support.programs import jq_cases
 from tests.support.pyodide import scenarios
 from tests.support.pyodide.node import in_pyodide, needs_node
 
@@ -57,6 +58,13 @@ kubectl debug tools -q --attach --image=busybox -- hostname
 kubectl auth can-i get pods --as=jane"""
 
 SLOW_PATTERN = f"echo {'a' * 40} | grep -E '(a*)*b'"
+# jq must work again after it has run out of calls, memory or stack.
+JQ_BEYOND_LIMITS = (
+    "jq -n 'def f: f; f'",
+    "jq -n 'def f: [f]; f'",
+    "jq -n 'reduce range(40) as $i (\"x\"; . + .)'",
+)
+JQ_SCRIPTS = [f"cd /tmp\n{jq_cases.script_of(case)}" for case in jq_cases.CASES]
 TEXTS = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
 # The lesson that every run compares.
 LESSON = "gossip"
@@ -67,6 +75,7 @@ class Results(NamedTuple):
 
     lesson: list[str]
     commands: list[str]
+    jq: list[str]
     encryption: list[str]
     regexps: list[Any]
 
@@ -105,6 +114,7 @@ def results(site: Path) -> Results:
         site,
         ["lesson_transcript", LESSON],
         ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, SLOW_PATTERN, KUBECTL]],
+        ["commands", "nodes: 1", [*JQ_BEYOND_LIMITS, *JQ_SCRIPTS]],
         ["encryption"],
         ["regexps", go_patterns(), TEXTS],
     )
@@ -114,7 +124,7 @@ def results(site: Path) -> Results:
 def test_the_runtime_is_small_and_has_the_licenses(site: Path) -> None:
     assert sum(path.stat().st_size for path in site.glob("runtime/*")) < MAX_RUNTIME_BYTES
     licenses = (site / "runtime/LICENSES.txt").read_text()
-    for name in ("Pyodide", "RE2JS", "aiohttp", "yarl", "protobuf", "podwire"):
+    for name in ("Pyodide", "RE2JS", "jq-wasm", "aiohttp", "yarl", "protobuf", "podwire"):
         assert len(licenses.partition(f"==== {name} ")[2].partition("\n====")[0]) > 400, name
 
 
@@ -164,6 +174,14 @@ def test_what_the_browser_lacks_is_named_and_the_rest_works(results: Results) ->
 def test_kubectl_has_what_its_commands_need(results: Results) -> None:
     expected = "FIELD: type <string>\ncopied\n+kind: ConfigMap\ntools\nno\n"
     assert expected in results.commands[-1]
+
+
+def test_jq_prints_what_the_real_one_prints_also_after_a_limit(results: Results) -> None:
+    limit = "jq: error: the filter needs too much CPU time or memory\n[5]"
+    expected = [f"$ {line}\n{limit}" for line in JQ_BEYOND_LIMITS]
+    for script, case in zip(JQ_SCRIPTS, jq_cases.CASES, strict=True):
+        expected.append(f"$ {script}\n{jq_cases.recorded()[case]}[0]")
+    assert results.jq == expected
 
 
 def test_go_regular_expressions_match_as_on_linux(results: Results) -> None:

@@ -68,6 +68,7 @@ COMMANDS: Final = {
     "httping": "http.httping",
     "wget": "http.wget",
     "ip": "ip.ip",
+    "jq": "jq.jq",
     "kubectl": "kubectl.kubectl",
     "ethtool": "link.ethtool",
     "iperf3": "link.iperf3",

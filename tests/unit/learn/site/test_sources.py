@@ -32,6 +32,10 @@ def test_without_node_the_site_has_sources(tmp_path: Path, monkeypatch: pytest.M
     (package / "build").mkdir(parents=True)
     for name in "pyodide.mjs pyodide.asm.mjs pyodide.asm.wasm build/index.js LICENSE".split():  # noqa: SIM905
         (package / name).touch()
+    (package / "dist/build").mkdir(parents=True)
+    (package / bundle._SCRIPTS["jq-wasm.js"][1]).touch()
+    # A module with an empty section of globals.
+    (package / "dist/build/jq.wasm").write_bytes(b"\0asm\1\0\0\0\6\1\0")
     (package / "pyodide-lock.json").write_text("{}")
     zipfile.ZipFile(package / "python_stdlib.zip", "w").close()
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))

@@ -25,6 +25,7 @@ from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.commands.dns.old_nslookup import NSLOOKUP
+from podwire.emulator.userland.shell.commands.jq import engine
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import VERBS, WITHOUT_OPERANDS
 from podwire.emulator.userland.shell.commands.table import COMMANDS, Commands
 from podwire.emulator.userland.shell.context import Buffer
@@ -93,7 +94,7 @@ LINES = {
     "sysctl": "net.ipv4.ip_forward", "tcpdump": "'-i lo' icmp", "conntrack": "-L",
     "iptables": "'-S INPUT'", "iptables-nft": "'-S INPUT'", "iptables-legacy": "'-S INPUT'",
     "tc": "qdisc add dev lo root netem delay 1ms", "ethtool": "-k lo", "iperf3": "'-c 127.0.0.1'",
-    "nstat": "-z 'Tcp*'",
+    "nstat": "-z 'Tcp*'", "jq": "-R . a",
     "systemctl": "status kubelet", "journalctl": "'-u kubelet' '-n 5'",
     "agnhost": "connect 127.0.0.1:80", "agnhost-2": "dns-suffix", "redis-cli": "'-p 1' | ping",
     "birdc": "'-s none' | show status", "calicoctl": "ipam show", "serf": "members",
@@ -113,6 +114,12 @@ MORE_LINES = [
     "docker version", "crictl pods", "crictl version", "serf version", "serf keygen",
     "weave version", "dd 'if=a' of=c", "find . -depth",
 ]  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def jq_in_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Evaluate filters without a child process, as the browser does."""
+    monkeypatch.setattr(engine, "_is_in_browser", lambda: True)
 
 
 async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:

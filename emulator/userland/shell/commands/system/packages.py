@@ -32,6 +32,7 @@ _PACKAGES: Final = {
     "iptables": (
         "iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore"
     ),
+    "jq": "jq",
     "less": "less more",
     "gawk mawk": "awk",
     "bash": "bash",

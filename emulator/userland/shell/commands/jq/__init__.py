@@ -1,0 +1,1 @@
+"""jq: its command line, input and output; libjq evaluates the filter."""
