@@ -50,6 +50,14 @@ async def tar(ctx: ShellContext, argv: list[str]) -> int:
         is_packed = "z" in flags or ("a" in flags and archive.endswith(("gz", ".taz")))
         output = _Output(ctx, archive, is_packed=is_packed)
         return await _create(ctx, base, output, names, verbose="v" in flags)
+    if verbs[0] == "x" and "C" in values and not ctx.files.is_dir(base):
+        if ctx.style == "busybox":
+            raise UsageError(
+                f"can't change directory to '{values['C']}': No such file or directory"
+            )
+        ctx.err(f"tar: {values['C']}: Cannot open: No such file or directory\n")
+        ctx.err("tar: Error is not recoverable: exiting now\n")
+        return 2
     try:
         pieces = _input(ctx, archive)
         # As GNU's, it finds out by itself what a file is, but not standard input.
