@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.browser.completion import lookups
+from podwire.emulator.userland.shell.commands.kubectl.command_line import ALIASES
 from podwire.emulator.userland.shell.commands.kubectl.core.output import FORMATS
 from podwire.emulator.userland.shell.commands.kubectl.verbs import table
 
@@ -69,7 +70,9 @@ def _read(words: list[str]) -> _Line:
             elif option and options[option].alone is None and not options[option].switch:
                 pending = option
         elif not operands and (
-            inner := table.find(word) if verb is None else _subcommands(verb).get(word)
+            inner := table.find(word)
+            if verb is None
+            else _subcommands(verb).get(ALIASES.get(word, word))
         ):
             verb, options = inner, {**table.COMMON, **inner.options}
         else:
@@ -110,9 +113,12 @@ def _values(option: str, word: str, sources: Sources) -> Iterable[str]:
 
 def _operands(usage: str, line: _Line, word: str, sources: Sources) -> Iterable[str]:
     """Return the candidates for an operand, by the first placeholder for objects in ``usage``."""
-    placeholder = re.search(r"(?<![=\w])(POD|NODE|TYPE|nodes NODE)\b", usage)
-    if placeholder is None:
+    required = re.sub(r"\[--[^]]*\]", "", usage)
+    placeholder = re.search(r"(?<![=\w])(POD:PATH|POD|NODE|TYPE|VERB|nodes NODE)\b", required)
+    if placeholder is None or placeholder[1] == "VERB":
         return ()
+    if placeholder[1] == "POD:PATH":
+        return lookups.paths(word, sources)
     operands, namespace = line.operands, line.namespace or sources.namespace()
     if "/" in word:
         return lookups.references(word, namespace, sources)

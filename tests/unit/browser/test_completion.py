@@ -83,6 +83,7 @@ class FakeSources:
         *("k get -o wide po c→lient ", "k get --show-l→abels ", "k apply -f app.→yaml "),
         *("k create ing→ress ", "k create service nodep→ort ", "k create ingress a --ru→le "),
         *("k run x --dry-run=c→lient ", "podwire kubectl get sv→c ", "watch k get sv→c "),
+        *("k create deploy x --ima→ge ", "k events po→", "k cp app.→yaml ", "k auth can-i po→"),
         # podwire and ssh.
         *("podwire diag→nose ", "podwire crash node-1 l→aptop ", "podwire cut node-1,l→aptop "),
         *("podwire shell p→od/", "podwire shell pod/c→lient ", "podwire logs -n shop →cart "),

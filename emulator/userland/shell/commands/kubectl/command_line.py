@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.go.pflags import Option
     from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
 
-_ALIASES: Final = {
+ALIASES: Final = {
     "cj": "cronjob",
     "cm": "configmap",
     "deploy": "deployment",
@@ -60,7 +60,7 @@ def read_command_line(words: Sequence[str]) -> CommandLine | None:
         raise CommandLineError(f'unknown command "{name}" for "kubectl"')
     names = [name]
     while verb.subcommands and (word := _take_operand(unread, {**table.COMMON, **verb.options})):
-        word = _ALIASES.get(word, word)
+        word = ALIASES.get(word, word)
         if word not in verb.subcommands:
             raise CommandLineError(f'unknown command "{word}" for "kubectl {" ".join(names)}"')
         names.append(word)
