@@ -19,7 +19,8 @@ DEPENDENCIES: Final = (
 _UNUSED: Final = re.compile(
     r"\.(so(\.\d+)*|dylib|pyd|dll|c|cpp|h|pyx|pxd|pxi|pyc|pyi|pth|proto|typed|hash|sha256)$"
     r"|(^|/)(\.|__pycache__/)|\.dist-info/"
-    r"|^podwire/emulator/(cluster/multihost|compare|learn/site|reach|testing/plugin)/"
+    r"|^podwire/emulator/(cluster/multihost|compare|learn/site|reach)/"
+    r"|^podwire/emulator/testing/(plugin|search|serving)/"
 )
 _LICENSE: Final = re.compile(r"\.dist-info/(licenses/|LICEN[CS]E|COPYING|NOTICE)")
 
