@@ -58,6 +58,7 @@ def test_a_reboot_brings_back_the_fault_until_the_boot_script_is_repaired_too() 
     on_broken_cluster(EXAMPLE, scenario)
 
 
+@pytest.mark.thorough("tor-0")
 @pytest.mark.parametrize("machine", ["client-0", "tor-0"])
 def test_a_boot_repeats_only_the_steps_whose_effect_it_has_wiped(machine: str) -> None:
     cluster = {"nodes": 1, "clients": 1} | ({"racks": 1} if machine == "tor-0" else {})
@@ -147,7 +148,7 @@ WEAK_LESSONS: dict[str, tuple[dict[str, Any], str]] = {
 }
 
 
-@pytest.mark.thorough("restart", "recreate", "open")
+@pytest.mark.thorough("restart", "recreate", "reboot", "open")
 @pytest.mark.parametrize("name", TRICK_NAMES)
 def test_a_trick_that_solves_a_lesson_is_noted(name: str) -> None:
     fields, action = WEAK_LESSONS[name]
