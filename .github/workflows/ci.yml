@@ -52,5 +52,5 @@ jobs:
         run: |
           python -m venv user
           user/bin/pip install "$GITHUB_WORKSPACE"
-          user/bin/podwire learn verify
+          user/bin/podwire learn verify --strict
       - run: make test-macos
