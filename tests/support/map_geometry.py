@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
 Point = tuple[float, float]
 # ``[tag, attributes, children]``, as the page receives it.
@@ -255,11 +255,22 @@ def _overlaps(found: Shapes) -> Iterator[str]:
         yield from (f"{label.name!r} covers {each.name!r}" for each in covered)
 
 
-def problems(scene: Tree, *, may_scroll: bool = False) -> list[str]:
-    """Return what makes a picture hard to read in a window of 1280 x 720."""
+def distance_to(point: Point, line: Sequence[Point]) -> float:
+    """Return the distance from a point to the nearest part of a line."""
+    distances = []
+    for start, end in itertools.pairwise(line):
+        dx, dy = end[0] - start[0], end[1] - start[1]
+        along = ((point[0] - start[0]) * dx + (point[1] - start[1]) * dy) / (dx**2 + dy**2 or 1)
+        share = max(0, min(1, along))
+        distances.append(math.dist(point, (start[0] + share * dx, start[1] + share * dy)))
+    return min(distances)
+
+
+def problems(scene: Tree, *, area: tuple[int, int] = AREA, may_scroll: bool = False) -> list[str]:
+    """Return what makes a picture hard to read in an area, by default a window of 1280 x 720."""
     found, listed = shapes_of(scene), []
     width, height = map(float, scene[1]["viewBox"].split()[2:])
-    picture, scale = Rect(0, 0, width, height), min(AREA[0] / width, AREA[1] / height)
+    picture, scale = Rect(0, 0, width, height), min(area[0] / width, area[1] / height)
     if "oversized" in scene[1].get("class", ""):
         scale = 1
         listed += [] if may_scroll else [f"the picture of {width:g} x {height:g} must be scrolled"]

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.map.core.snapshot import LAYERS, View
+from podwire.emulator.map.core.snapshot import FULL_SIZE, LAYERS, Size, View
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 MAX_VALUE_LENGTH: Final = 1024
 # "probe" and "step" are not part of a view; the server of the stream reads them.
-_PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "probe", "step")
+_PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "size", "probe", "step")
 
 
 def parse_view(query: Mapping[str, Sequence[str]]) -> View:
@@ -22,6 +23,7 @@ def parse_view(query: Mapping[str, Sequence[str]]) -> View:
         namespace=given.get("namespace", ""),
         selected=given.get("selected", ""),
         opened=given.get("opened", ""),
+        size=_parse_size(given.get("size")),
     )
 
 
@@ -37,6 +39,16 @@ def _single_values(query: Mapping[str, Sequence[str]]) -> dict[str, str]:
             raise ValueError(f"the parameter {name} has more than {MAX_VALUE_LENGTH} characters")
         given[name] = values[0]
     return given
+
+
+def _parse_size(text: str | None) -> Size:
+    """Return the size in a text such as "672x520", but no more than the full one."""
+    if text is None:
+        return FULL_SIZE
+    match = re.fullmatch(r"([0-9]{1,5})x([0-9]{1,5})", text)
+    if match is None:
+        raise ValueError(f"size: expected WIDTHxHEIGHT in pixels, such as 672x520, got {text!r}")
+    return Size(min(int(match[1]), FULL_SIZE.width), min(int(match[2]), FULL_SIZE.height))
 
 
 def _parse_layers(names: str | None) -> frozenset[str]:

@@ -14,6 +14,17 @@ if TYPE_CHECKING:
 LAYERS: Final = ("wire", "tunnels", "control", "traffic")
 
 
+class Size(NamedTuple):
+    """The width and the height of the area for the picture, in CSS pixels."""
+
+    width: int
+    height: int
+
+
+# The area in a window of 1280 x 720.  The page enlarges this picture for a larger one.
+FULL_SIZE: Final = Size(940, 556)
+
+
 def key(kind: str, name: str, namespace: str = "") -> str:
     """Return the identifier of something on the map.
 
@@ -99,3 +110,5 @@ class View:
     pinned: frozenset[str] = frozenset()
     # The IP version whose addresses and tunnels are shown; 0 for the primary one.
     version: int = 0
+    # The area for which the picture is laid out.  It scrolls if it needs more, and never shrinks.
+    size: Size = FULL_SIZE

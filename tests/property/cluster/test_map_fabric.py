@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import math
 from dataclasses import replace
 from typing import Any
 from xml.etree import ElementTree as ET
@@ -17,9 +18,10 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Snapshot, View, key
+from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Size, Snapshot, View, key
 from tests.support.effort import examples
-from tests.support.map_geometry import problems
+from tests.support.map_geometry import distance_to, problems, shapes_of
+from tests.support.map_sizes import sizes
 
 ALL = View(layers=frozenset(LAYERS))
 CHAIN = {
@@ -153,3 +155,28 @@ def test_links_show_their_properties_load_faults_and_sessions() -> None:
     assert {"✕ cut", "✕ eth1 of r2 down"} <= {each.text for each in picture.iter("text")}
     assert len(picture.findall(".//*[@class='session bgp down']")) == 1
     assert layout(snapshot, ALL).boxes == healthy
+
+
+@settings(max_examples=examples(12))
+@given(racks() | shapes(), sizes())
+def test_a_smaller_area_gets_its_own_legible_layout(fields: dict[str, Any], size: Size) -> None:
+    scene = draw(cluster(fields), replace(ALL, size=size)).to_json()
+    assert problems(scene, area=size, may_scroll=True) == []
+
+
+@settings(max_examples=examples(12))
+@given(st.integers(2, 4), st.integers(1, 3), sizes())
+def test_a_session_between_routers_keeps_its_distance_from_its_cable(
+    rack_count: int, spines: int, size: Size
+) -> None:
+    fields = {"network": "calico", "racks": rack_count, "nodes": rack_count, "spines": spines}
+    found = shapes_of(draw(cluster(fields), replace(ALL, size=size)).to_json())
+    tiers_top = min(card.box.bottom for card in found.cards if "tor-" in card.name)
+    lines = [line for line in found.lines if line.box.top >= tiers_top - 0.1]
+    cables = [line.points for line in lines if line.name.startswith("cable")]
+    sessions = [line.points for line in lines if "session" in line.name]
+    assert len(sessions) == len(cables) == rack_count * spines
+    for session in sessions:
+        # Its own cable is the one that starts next to it.
+        cable = min(cables, key=lambda points: min(math.dist(session[0], end) for end in points))
+        assert min(distance_to(point, cable) for point in session) > 3.5

@@ -15,12 +15,13 @@ from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup, svg_file
 from podwire.emulator.map.core.scene.typography import fit_pod, width_of, workload_of
-from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
+from podwire.emulator.map.core.snapshot import LAYERS, Flow, Size, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
 from tests.support.effort import examples
 from tests.support.map_geometry import problems
+from tests.support.map_sizes import sizes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -301,3 +302,15 @@ def test_reflectors_and_different_as_numbers_are_labelled() -> None:
     labels = {"AS 65000 · reflector", "AS 65001", "BGP · 2 ASes · 0 of 1 session up"}
     assert labels <= {each.text for each in picture.iter("text")}
     assert len(picture.findall(".//*[@class='session bgp down']")) == 1
+
+
+@settings(max_examples=examples(20))
+@example(3, 6, 3, Size(664, 372))
+@given(st.integers(1, 12), st.integers(0, 20), st.integers(0, 8), sizes())
+def test_a_smaller_area_gets_its_own_legible_layout(
+    nodes: int, pods: int, services: int, size: Size
+) -> None:
+    scene = draw(cluster(nodes, pods, services), replace(ALL, size=size)).to_json()
+    # Up to four nodes fit every pane of the lesson page on a laptop.
+    must_fit = nodes <= 4 and size.width >= 648 and size.height >= 372
+    assert problems(scene, area=size, may_scroll=not must_fit) == []

@@ -62,9 +62,22 @@ export function toggledLayers(query, toggled) {
   return NAMES.filter((name) => shown.includes(name) !== (name === toggled)).join() || NO_LAYERS;
 }
 
-/** Returns the query of the stream for a URL's query; `namespace` is "" for all. */
-export function streamQuery(query, namespace) {
+// The picture is laid out again only when its area changes by this many pixels.
+const SIZE_STEP = 4;
+
+/** Returns the stream's parameter `size` for an area, such as `672x520`; "" for a hidden area. */
+export const sizeOf = (width, height) =>
+  width && height ? [width, height].map((each) => each - (each % SIZE_STEP)).join("x") : "";
+
+/**
+ * Returns the query of the stream for a URL's query.
+ *
+ * @param {string} namespace "" for all.
+ * @param {Record<string, string>} [ofPage] The parameters that the URL does not decide.
+ */
+export function streamQuery(query, namespace, ofPage = {}) {
   const found = new URLSearchParams({ layers: layersOf(query).join(), namespace });
+  for (const [name, value] of Object.entries(ofPage)) if (value) found.set(name, value);
   for (const name of ["selected", "opened", "probe", "step"])
     if (query[name]) found.set(name, query[name]);
   return found.toString();

@@ -4,7 +4,7 @@ import { ALL } from "../api/kinds.js";
 import { MapStream } from "../api/map.js";
 import { prepareSaving, save } from "../api/save.js";
 import { History, Recorder } from "../model/history.js";
-import { announcement, protocolQuery, streamQuery } from "../model/map.js";
+import { announcement, protocolQuery, sizeOf, streamQuery } from "../model/map.js";
 import { Player } from "../model/player.js";
 import { h, setText } from "../view/elements.js";
 import { chosenNamespace, currentRoute } from "../view/links.js";
@@ -15,13 +15,15 @@ import { probePanel } from "../view/probe.js";
 const NOT_FOUND = 404;
 // A line that seems to have been under way for longer than this shows that a clock was set.
 const MAX_LATENCY_S = 2;
+// While a pane is being resized, its picture is laid out again only in a pause of this length.
+const RESIZE_PAUSE_MS = 80;
 
 // The history outlives a visit to another page.
 const recorder = new Recorder();
 
 export const network = (path, signal) => (path.length ? undefined : new MapPage(signal).element);
 
-class MapPage {
+export class MapPage {
   /** @type {import("../model/map.js").Frame | null} The newest frame. */
   #frame = null;
   /** @type {import("../model/protocol/events.js").Line | null} The newest line of events. */
@@ -32,6 +34,8 @@ class MapPage {
   #isActing = false;
   // How far the server's clock is ahead of the browser's.
   #clockOffsetS = -Infinity;
+  // The area for which the picture is laid out; "" for that of a whole window.
+  #size = "";
 
   #player = new Player(recorder.history, true);
   #outcome = outcomeView();
@@ -41,8 +45,11 @@ class MapPage {
   #frames;
   #events;
 
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
+  /**
+   * @param {AbortSignal} signal
+   * @param {{fitsPane?: boolean}} [options] With `fitsPane`, the picture is laid out for its area.
+   */
+  constructor(signal, { fitsPane = false } = {}) {
     // A selection would dim the probe's path, which only the picture of the cluster shows.
     const show = (changes) =>
       this.#view.change(changes.probe ? { ...changes, selected: "", view: "" } : changes);
@@ -75,13 +82,32 @@ class MapPage {
       recorder.interruptFrames();
       recorder.interruptEvents();
     });
+    if (fitsPane) this.#followSize(signal);
     this.#view.change({});
+  }
+
+  /** @param {AbortSignal} signal */
+  #followSize(signal) {
+    const area = /** @type {HTMLElement} */ (this.element.querySelector(".picture"));
+    let timer = 0;
+    const measure = () => {
+      // The height includes a scroll bar, which would otherwise change the next measurement.
+      this.#size = sizeOf(area.clientWidth, area.offsetHeight) || this.#size;
+      this.#view.change({});
+    };
+    const resizes = new ResizeObserver(() => {
+      clearTimeout(timer);
+      timer = setTimeout(measure, this.#size ? RESIZE_PAUSE_MS : 0);
+    });
+    resizes.observe(area);
+    signal.addEventListener("abort", () => resizes.disconnect());
   }
 
   #follow() {
     const { query } = currentRoute();
     const namespace = chosenNamespace();
-    this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace));
+    const ofPage = { size: this.#size };
+    this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace, ofPage));
     if (!this.#frame?.protocol) return;
     const { ring } = recorder.history.stateAt(this.#player.time);
     const wanted = protocolQuery(query, this.#frame, ring);

@@ -1,8 +1,8 @@
 """Gives the machines of a flat cluster their places; ``places`` has a sketch of the result.
 
-The picture has a fixed size, and is filled from the top: Services, the strip of pods, the rows of
-machines with their lanes, and the servers.  Everything but the cards has a fixed height, and the
-rows share what is left.  The picture grows only if that would make the cards too low.
+The picture has the size of its area, and is filled from the top: Services, the strip of pods, the
+rows of machines with their lanes, and the servers.  The rows share the height that the others
+leave.  The picture grows only if that would make the cards too low.
 
 The places of cards depend on what exists, not on its state, so none moves when a fault appears.
 """
@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.map.core.scene.geometry import Box, bounds, spread
 from podwire.emulator.map.core.scene.inventory import inventory_of
 from podwire.emulator.map.core.scene.places import (
-    HEIGHT,
     LEFT,
     LOW_CARD_HEIGHT,
     MARGIN,
     MAX_CARD_WIDTH,
     MIN_CARD_HEIGHT,
-    RIGHT,
+    MIN_FULL_CARD_GAP,
+    Gap,
     Lanes,
     Layout,
     Outline,
@@ -41,21 +41,21 @@ if TYPE_CHECKING:
 class _Depths(NamedTuple):
     """The distances of a row's three lanes below its cards."""
 
-    control: float
-    tunnel: float
-    wire: float
+    control: Gap
+    tunnel: Gap
+    wire: Gap
 
 
 # With more clients than this, they stand among the nodes.
 MAX_CLIENTS_BELOW: Final = 2
 
 # The lanes below the last row are further apart, because they have the labels.
-_ONLY_ROW_DEPTHS: Final = _Depths(control=40, tunnel=78, wire=116)
-_LAST_ROW_DEPTHS: Final = _Depths(control=18, tunnel=42, wire=68)
-_UPPER_ROW_DEPTHS: Final = _Depths(control=6, tunnel=11.5, wire=17)
-# The height between the Services and the first row, and that below the last lane.
-_STRIP_BAND: Final = 78
-_SERVER_BAND: Final = 50
+_ONLY_ROW_DEPTHS: Final = _Depths(control=Gap(40, 24), tunnel=Gap(78, 52), wire=Gap(116, 78))
+_LAST_ROW_DEPTHS: Final = _Depths(control=Gap(18, 18), tunnel=Gap(42, 42), wire=Gap(68, 68))
+_UPPER_ROW_DEPTHS: Final = _Depths(control=Gap(6, 6), tunnel=Gap(12, 12), wire=Gap(17, 17))
+# The height between the strip and the first row, and that below the last lane.
+_BELOW_STRIP: Final = 14
+_SERVER_BAND: Final = Gap(50, least=44)
 # The gap between two rows, and between each two of more rows.
 _TWO_ROWS_GAP: Final = 58
 _MORE_ROWS_GAP: Final = 37
@@ -66,7 +66,12 @@ _CAPTION_IN_GAP: Final = 14
 _AREA_MARGIN: Final = 4
 _AREA_CAPTION_HEIGHT: Final = 17
 # The gap between the cards of a row with up to so many columns, and of a row with more.
-_CARD_GAP_UP_TO: Final = {3: 56, 5: 28, 6: 22, 8: 20}
+_CARD_GAP_UP_TO: Final = {
+    3: Gap(56, least=MIN_FULL_CARD_GAP),
+    5: Gap(28, least=MIN_FULL_CARD_GAP),
+    6: Gap(22, least=22),
+    8: Gap(20, least=20),
+}
 _MIN_CARD_GAP: Final = 13
 _SEGMENT_HEIGHT: Final = 20
 _SEGMENT_MARGIN: Final = 4
@@ -79,7 +84,7 @@ def flat_layout(snapshot: Snapshot, view: View) -> Layout:
     """Place the machines, pods and Services of a cluster with one segment."""
     evidence = snapshot.evidence
     topology = evidence.topology
-    layout = Layout(inventory_of(snapshot, view))
+    layout = Layout(inventory_of(snapshot, view), view.size)
 
     servers = [machine.name for machine in _machines_below(topology)]
     layout.servers = [key("machine", name) for name in servers]
@@ -89,6 +94,7 @@ def flat_layout(snapshot: Snapshot, view: View) -> Layout:
 
     notable = notable_machines(snapshot, view, layout.inventory)
     plan = plan_rows(machines, view.opened, notable, evidence.hosts)
+    layout.widen_for(max(row.columns for row in plan.rows))
     layout.groups = plan.groups
     for group, members in plan.groups.items():
         for name in members:
@@ -164,11 +170,13 @@ def _place_rows(layout: Layout, rows: Sequence[Row], captions: Mapping[str, str]
         caption_band = _CAPTION_BAND
         row_gap -= _CAPTION_IN_GAP
 
-    top = layout.services_end + _STRIP_BAND
+    top = layout.strip_end + _BELOW_STRIP
     between_rows = row_gap * (len(rows) - 1) + caption_band * len(rows)
-    fixed_height = top + between_rows + last_depths.wire + _SERVER_BAND
+    below_rows = layout.vertical(last_depths.wire) + layout.vertical(_SERVER_BAND)
+    fixed_height = top + between_rows + below_rows
     total_weight = sum(row.weight for row in rows)
-    height_per_weight = max(MIN_CARD_HEIGHT, (HEIGHT - fixed_height) / total_weight)
+    least_height = layout.least_full_card_height if len(rows) == 1 else MIN_CARD_HEIGHT
+    height_per_weight = max(least_height, (layout.size.height - fixed_height) / total_weight)
     layout.height = round(fixed_height + height_per_weight * total_weight)
 
     for row in rows:
@@ -181,9 +189,9 @@ def _place_rows(layout: Layout, rows: Sequence[Row], captions: Mapping[str, str]
             row,
             top=top,
             bottom=bottom,
-            control=bottom + depths.control,
-            tunnel=bottom + depths.tunnel,
-            wire=bottom + depths.wire,
+            control=bottom + layout.vertical(depths.control),
+            tunnel=bottom + layout.vertical(depths.tunnel),
+            wire=bottom + layout.vertical(depths.wire),
         )
         layout.lanes.append(lanes)
         top = bottom + row_gap
@@ -191,17 +199,17 @@ def _place_rows(layout: Layout, rows: Sequence[Row], captions: Mapping[str, str]
 
 def _place_cards(layout: Layout, row: Row, *, top: float, bottom: float) -> None:
     """Place a row's cards in its columns, from the left."""
-    gap = _card_gap(row.columns)
-    width = min(MAX_CARD_WIDTH, (RIGHT - LEFT - gap * (row.columns - 1)) / row.columns)
-    edges = spread([width] * row.columns, left=LEFT, right=RIGHT, max_gap=gap)
+    gap = _card_gap(layout, row.columns)
+    width = min(MAX_CARD_WIDTH, (layout.right - LEFT - gap * (row.columns - 1)) / row.columns)
+    edges = spread([width] * row.columns, left=LEFT, right=layout.right, max_gap=gap)
     for card, x in zip(row.keys, edges, strict=False):
         layout.boxes[card] = Box(x=x, y=top, w=width, h=bottom - top)
 
 
-def _card_gap(columns: int) -> float:
+def _card_gap(layout: Layout, columns: int) -> float:
     for limit, gap in _CARD_GAP_UP_TO.items():
         if columns <= limit:
-            return gap
+            return layout.horizontal(gap)
     return _MIN_CARD_GAP
 
 
@@ -216,5 +224,5 @@ def _outline_areas(
         )
         layout.outlines.append(Outline("area", caption, box))
     if row.caption:
-        whole_row = Box(x=LEFT, y=top, w=RIGHT - LEFT, h=bottom - top)
+        whole_row = Box(x=LEFT, y=top, w=layout.right - LEFT, h=bottom - top)
         layout.outlines.append(Outline("area", row.caption, whole_row))

@@ -19,7 +19,7 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.geometry import arc, rounded, vertical
-from podwire.emulator.map.core.scene.places import CONTROL_SPINE, LEFT
+from podwire.emulator.map.core.scene.places import LEFT
 from podwire.emulator.map.core.scene.shapes import path
 from podwire.emulator.map.core.scene.space import Drawing, spots_on
 from podwire.emulator.map.core.wording import join_present
@@ -173,13 +173,13 @@ def _rail_of_one_row(cards: Container[str], layout: Layout) -> str:
 
 def _rails_of_rows(cards: Container[str], layout: Layout) -> str:
     """Return the path data of a rail below each row to the spine, and of the cards' branches."""
-    spine_end = CONTROL_SPINE, layout.lanes[-1].control
+    spine_end = layout.control_spine, layout.lanes[-1].control
     data = ""
     for lanes in layout.lanes:
         y = lanes.control
         ports = [layout.port(card, "daemon") for card in lanes.row.keys if card in cards]
         start_x = ports[0][0] if ports else LEFT
-        data += rounded([(start_x, y), (CONTROL_SPINE, y), spine_end], radius=6)
+        data += rounded([(start_x, y), (layout.control_spine, y), spine_end], radius=6)
         for port in ports:
             data += vertical(port, y)
     return data

@@ -21,7 +21,6 @@ from podwire.emulator.map.core.scene.fabric.links import links
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.fabric.sessions import sessions as fabric_sessions
 from podwire.emulator.map.core.scene.marks import marks
-from podwire.emulator.map.core.scene.places import HEIGHT, WIDTH
 from podwire.emulator.map.core.scene.space import Drawing
 from podwire.emulator.map.core.snapshot import key
 
@@ -67,7 +66,7 @@ def draw(
         style += " fabric"
     # Without a size, the picture scales to the window.
     width = height = None
-    if places.width > WIDTH or places.height > HEIGHT:
+    if places.width > view.size.width or places.height > view.size.height:
         style += " oversized"
         width, height = places.width, places.height
     return element(

@@ -21,6 +21,9 @@ sides of the picture join them.
 Not every key gets a box.  A pod without room is only counted on its machine's card, and a machine
 may be counted in a group.  ``homes`` leads from such a key to the one that counts it, and ``shown``
 follows that chain, so that a line to any key has somewhere to end.
+
+Text never shrinks.  In an area that is smaller than ``FULL_SIZE``, the gaps do: each is a ``Gap``
+with a usual and a least length.  A picture that still does not fit is scrolled.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.map.core.scene.geometry import Box, spread
 from podwire.emulator.map.core.scene.routing import ports, route
 from podwire.emulator.map.core.scene.space import Space
-from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.map.core.snapshot import FULL_SIZE, Size, key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -42,16 +45,12 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.scene.rows import Row
     from podwire.emulator.map.core.scene.states import FaultBetween
 
-# The picture's area in a window of 1280 x 720.  A larger picture scrolls, and is never scaled down.
-WIDTH: Final = 940
-HEIGHT: Final = 556
-# The cards stand between ``LEFT`` and ``RIGHT``, which leaves room for the spines.
+# In an area of this size, the gaps have their least lengths.  No picture is narrower.
+TIGHT_SIZE: Final = Size(640, 380)
+# The cards stand between ``LEFT`` and ``Layout.right``, which leaves room for the spines.
 MARGIN: Final = 30
 LEFT: Final = MARGIN
-RIGHT: Final = WIDTH - MARGIN
 WIRE_SPINE: Final = 12
-CONTROL_SPINE: Final = RIGHT + 8
-TUNNEL_SPINE: Final = WIDTH - 12
 LINE_HEIGHT: Final = 14
 # The distance between the tops of two pods on a card, if each has one line.
 POD_PITCH: Final = 28
@@ -62,6 +61,8 @@ MAX_CARD_WIDTH: Final = 280
 # A card needs the first width for a header and pods, and the second one for all its parts.
 MEDIUM_CARD_WIDTH: Final = 130
 WIDE_CARD_WIDTH: Final = 190
+# The least gap between such cards, through which lines lead to their pods.
+MIN_FULL_CARD_GAP: Final = 22
 # The width at the two ends of a segment's bar together that its caption leaves free.
 SEGMENT_ENDS_WIDTH: Final = 232
 # The keys of the counters of what has no room.
@@ -83,6 +84,18 @@ _SIDES_BY_KIND: Final = {"service": "b", "gateway": "b", "pod": "tb"}
 # The greatest width of a box in ``place_centered``, and the least gap beside it.
 _MAX_CENTERED_WIDTH: Final = 290
 _MIN_CENTERED_GAP: Final = 8
+
+
+class Gap(NamedTuple):
+    """A length in an area of ``FULL_SIZE``, and in one of ``TIGHT_SIZE``."""
+
+    usual: float
+    least: float
+
+
+# The distance from the Services down to the strip, and the strip's height.
+STRIP_OFFSET: Final = Gap(40, least=12)
+STRIP_HEIGHT: Final = 24
 
 
 class Lanes(NamedTuple):
@@ -116,8 +129,10 @@ class Layout:
     """The places of everything in one picture; see the sketch above."""
 
     inventory: Inventory
-    width: float = WIDTH
-    height: float = HEIGHT
+    # The area that the picture should fill, and the size that it has got.
+    size: Size = FULL_SIZE
+    width: float = FULL_SIZE.width
+    height: float = FULL_SIZE.height
     # The box of each key that is drawn.
     boxes: dict[str, Box] = field(default_factory=dict)
     # The key that contains or counts a pod, a machine or a Service.
@@ -138,7 +153,41 @@ class Layout:
     inside: set[str] = field(default_factory=set)
     # What lines must not cross.  This and ``space`` are set when all boxes have their places.
     obstacles: tuple[Box, ...] = ()
-    space: Space = field(default_factory=lambda: Space(Box(0, 0, WIDTH, HEIGHT)))
+    space: Space = field(default_factory=lambda: Space(Box(0, 0, *FULL_SIZE)))
+
+    def vertical(self, gap: Gap) -> int:
+        """Return the length of a vertical gap in this picture."""
+        return _shrunk(gap, self.size.height, full=FULL_SIZE.height, tight=TIGHT_SIZE.height)
+
+    def horizontal(self, gap: Gap) -> int:
+        """Return the length of a horizontal gap in this picture."""
+        return _shrunk(gap, self.width, full=FULL_SIZE.width, tight=TIGHT_SIZE.width)
+
+    def widen_for(self, card_count: int, extra_gaps: float = 0) -> None:
+        """Give the picture the width of its area, or more if a row of cards needs that."""
+        gaps = (card_count - 1) * MIN_FULL_CARD_GAP + extra_gaps
+        needed = 2 * MARGIN + card_count * MEDIUM_CARD_WIDTH + gaps
+        self.width = min(FULL_SIZE.width, max(self.size.width, TIGHT_SIZE.width, needed))
+
+    @property
+    def right(self) -> float:
+        """The right edge of the rows of cards."""
+        return self.width - MARGIN
+
+    @property
+    def control_spine(self) -> float:
+        """The x of the line that joins the control lanes of several rows."""
+        return self.right + 8
+
+    @property
+    def tunnel_spine(self) -> float:
+        """The x of the pipe that joins the tunnel lanes of several rows."""
+        return self.width - WIRE_SPINE
+
+    @property
+    def strip_end(self) -> float:
+        """The lower edge of the strip."""
+        return self.services_end + self.vertical(STRIP_OFFSET) + STRIP_HEIGHT
 
     @property
     def header_height(self) -> float:
@@ -146,6 +195,11 @@ class Layout:
         if self.inventory.is_dual_stack:
             return _HEADER_HEIGHT + LINE_HEIGHT
         return _HEADER_HEIGHT
+
+    @property
+    def least_full_card_height(self) -> float:
+        """The height of a card that has its header and names one pod."""
+        return self.header_height + POD_PITCH + 2
 
     @property
     def services_end(self) -> float:
@@ -188,12 +242,12 @@ class Layout:
         for lanes in self.lanes:
             heights = {"daemon": lanes.control, "tunnel": lanes.tunnel, "nic": lanes.wire}
             for role, lane_y in heights.items():
-                yield [(WIRE_SPINE, lane_y), (TUNNEL_SPINE, lane_y)]
+                yield [(WIRE_SPINE, lane_y), (self.tunnel_spine, lane_y)]
                 for card in lanes.row.keys:
                     x, y = self.port(card, role)
                     yield [(x, y), (x, lane_y)]
         if len(self.lanes) > 1:
-            for x in (WIRE_SPINE, CONTROL_SPINE, TUNNEL_SPINE):
+            for x in (WIRE_SPINE, self.control_spine, self.tunnel_spine):
                 yield [(x, self.lanes[0].control), (x, self.lanes[-1].wire)]
 
     def connect(self, one: str, other: str, sides: str = _ALL_SIDES) -> list[Point]:
@@ -268,3 +322,9 @@ class Layout:
         if start_lane != end_lane:
             corners += (WIRE_SPINE, start_lane), (WIRE_SPINE, end_lane)
         return [*corners, (end[0], end_lane), end]
+
+
+def _shrunk(gap: Gap, available: float, *, full: float, tight: float) -> int:
+    """Return a length between a gap's two, in proportion to the ``available`` room."""
+    share = min(1, max(0, (available - tight) / (full - tight)))
+    return round(gap.least + (gap.usual - gap.least) * share)

@@ -14,7 +14,6 @@ from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.control import session_ends
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import arc, rounded, vertical
-from podwire.emulator.map.core.scene.places import TUNNEL_SPINE
 from podwire.emulator.map.core.scene.shapes import path
 from podwire.emulator.map.core.scene.space import Drawing, spots_on
 from podwire.emulator.map.core.snapshot import root_namespace
@@ -131,14 +130,14 @@ def _pipe_of_one_row(layout: Layout, cards: Container[str]) -> str:
 
 def _pipes_of_rows(layout: Layout, cards: Container[str]) -> str:
     """Return the path data of a pipe below each row to the spine, and of the cards' branches."""
-    spine_end = TUNNEL_SPINE, layout.lanes[-1].tunnel
+    spine_end = layout.tunnel_spine, layout.lanes[-1].tunnel
     data = ""
     for lanes in layout.lanes:
         y = lanes.tunnel
         ports = [layout.port(card, "tunnel") for card in lanes.row.keys if card in cards]
         if ports:
             first = ports[0]
-            corners = [first, (first[0], y), (TUNNEL_SPINE, y), spine_end]
+            corners = [first, (first[0], y), (layout.tunnel_spine, y), spine_end]
             data += rounded(corners, radius=_PIPE_RADIUS)
             for port in ports[1:]:
                 data += vertical(port, y)
@@ -149,7 +148,7 @@ def _pipes_of_rows(layout: Layout, cards: Container[str]) -> str:
 
 def _pipe_for_label(layout: Layout) -> str:
     """Return the path data from the label to the spine, for a last row without tunnels."""
-    return f"M{layout.width / 2} {layout.lanes[-1].tunnel:.1f}H{TUNNEL_SPINE}"
+    return f"M{layout.width / 2} {layout.lanes[-1].tunnel:.1f}H{layout.tunnel_spine}"
 
 
 def _pipe_between_racks(layout: FabricLayout) -> str:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.map.core.scene.geometry import rounded, vertical
 from podwire.emulator.map.core.scene.inventory import per_ip_version
-from podwire.emulator.map.core.scene.places import RIGHT, SEGMENT_ENDS_WIDTH, WIRE_SPINE
+from podwire.emulator.map.core.scene.places import SEGMENT_ENDS_WIDTH, WIRE_SPINE
 from podwire.emulator.map.core.scene.shapes import path, rect, selectable, text
 from podwire.emulator.map.core.scene.space import spots_on
 from podwire.emulator.map.core.scene.typography import width_of
@@ -69,7 +69,7 @@ def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     """Yield the rails that lead from the upper rows to the segment, and the cable of each card."""
     segment_y = layout.lanes[-1].wire
     for lanes in layout.lanes[:-1]:
-        corners = [(RIGHT, lanes.wire), (WIRE_SPINE, lanes.wire), (WIRE_SPINE, segment_y)]
+        corners = [(layout.right, lanes.wire), (WIRE_SPINE, lanes.wire), (WIRE_SPINE, segment_y)]
         yield path(rounded(corners), "rail")
     busy_cards = set()
     for load in snapshot.loads:
@@ -101,7 +101,12 @@ def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     segment_key = key("segment", segments[0].name)
     box = layout.boxes[segment_key]
     label = _segment_label(snapshot.evidence)
-    caption = text(label, box.cx, box.cy, style="middle strong", width=box.w - SEGMENT_ENDS_WIDTH)
+    room = box.w - SEGMENT_ENDS_WIDTH
+    facts = label.split(" · ")
+    # The first two facts are the segment's name and its addresses; the tooltip has all.
+    while len(facts) > 2 and width_of(" · ".join(facts), bold=True) > room:
+        facts.pop()
+    caption = text(" · ".join(facts), box.cx, box.cy, style="middle strong", width=room)
     bar = rect(box, "body", radius=10)
     yield selectable(bar, caption, key=segment_key, label=label, style="segment")
 

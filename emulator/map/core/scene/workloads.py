@@ -25,7 +25,9 @@ from podwire.emulator.map.core.scene.places import (
     MORE_SERVICES,
     POD_PITCH,
     SEGMENT_ENDS_WIDTH,
+    STRIP_HEIGHT,
     WIDE_CARD_WIDTH,
+    Gap,
     Part,
 )
 from podwire.emulator.map.core.scene.services import Service
@@ -41,12 +43,14 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.snapshot import Snapshot, View
     from podwire.emulator.net.topology import Machine
 
-MAX_SERVICES: Final = 6
-MAX_STRIP_PODS: Final = 5
+# The places in the row of Services and in the strip, of which a narrow picture has fewer.
+MAX_SERVICES: Final = Gap(6, least=4)
+MAX_STRIP_PODS: Final = Gap(5, least=4)
 
 # The distance of pods and parts from the sides of their card.
 _CARD_PADDING: Final = 10
-_MIN_HEIGHT_FOR_PARTS: Final = 190
+# Cards show their parts only if that leaves room for this many pods, or for all that they have.
+_PODS_BEFORE_PARTS: Final = 2
 # The width of each part above its port, as a share of the card's width.
 _PART_WIDTHS: Final = {"daemon": 0.29, "tunnel": 0.36, "nic": 0.23}
 _PART_HEIGHT: Final = 24
@@ -63,9 +67,6 @@ _POD_GAP: Final = 4
 # The width that a pod's glyph, its padding and the card's take from its texts.
 _POD_PADDING: Final = 46
 
-# The distance from the Services down to the strip.
-_STRIP_OFFSET: Final = 40
-_STRIP_HEIGHT: Final = 24
 _STRIP_GAP: Final = 28
 _STRIP_POD_PADDING: Final = 56
 _MORE_PODS_WIDTH: Final = 86
@@ -88,8 +89,7 @@ def place_workloads(
     layout: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
 ) -> None:
     """Place the parts of the ``hosts``, the pods and the Services, and record the free space."""
-    first_row = layout.lanes[0]
-    if layout.is_detailed and first_row.bottom - first_row.top >= _MIN_HEIGHT_FOR_PARTS:
+    if layout.is_detailed and _has_room_for_parts(layout):
         for machine in hosts:
             node = snapshot.evidence.nodes.get(machine.name)
             if node is not None and machine.interfaces:
@@ -99,6 +99,15 @@ def place_workloads(
     _place_strip(layout, snapshot, view)
     _place_services(layout, snapshot, wanted)
     _record_space(layout)
+
+
+def _has_room_for_parts(layout: Layout) -> bool:
+    """Return whether the cards of the only row can show their parts below their first pods."""
+    row = layout.lanes[0]
+    most_pods = max(map(len, layout.inventory.pods_on.values()), default=0)
+    pitch = POD_PITCH + LINE_HEIGHT if layout.inventory.is_dual_stack else POD_PITCH
+    pods_height = max(1, min(_PODS_BEFORE_PARTS, most_pods)) * pitch
+    return row.bottom - row.top >= layout.header_height + pods_height + _PODS_END_ABOVE_PARTS
 
 
 def _place_parts(layout: Layout, machine: Machine, node: NodeState) -> None:
@@ -231,7 +240,7 @@ def _place_strip(layout: Layout, snapshot: Snapshot, view: View) -> None:
     for flow in snapshot.flows:
         with_traffic |= {flow.client, flow.server}
     candidates = _strip_candidates(layout, view, with_traffic)
-    layout.strip = _most_notable(candidates, with_traffic, wanted=view.pinned | {view.selected})
+    layout.strip = _most_notable(layout, candidates, with_traffic, view.pinned | {view.selected})
 
     omitted = len(candidates) - len(layout.strip)
     pending = [pod for pod in layout.inventory.pods_on.get("", ()) if pod not in candidates]
@@ -246,7 +255,7 @@ def _place_strip(layout: Layout, snapshot: Snapshot, view: View) -> None:
     if layout.strip_rest:
         widths[MORE_PODS] = _MORE_PODS_WIDTH
     row = Box(
-        x=LEFT, y=layout.services_end + _STRIP_OFFSET, w=layout.width - 2 * MARGIN, h=_STRIP_HEIGHT
+        x=LEFT, y=layout.strip_end - STRIP_HEIGHT, w=layout.width - 2 * MARGIN, h=STRIP_HEIGHT
     )
     layout.place_centered(widths, row, max_gap=_STRIP_GAP)
 
@@ -263,7 +272,7 @@ def _strip_candidates(layout: Layout, view: View, with_traffic: Container[str]) 
     machine = view.selected.removeprefix("machine/")
     if selected_pod := inventory.pods.get(view.selected):
         # The strip does not change under the pointer when one of its own pods is selected.
-        unchanged_strip = _most_notable(candidates, with_traffic, wanted=view.pinned)
+        unchanged_strip = _most_notable(layout, candidates, with_traffic, wanted=view.pinned)
         if selected_pod not in unchanged_strip:
             machine = selected_pod.machine
     if machine and machine in inventory.pods_on:
@@ -275,7 +284,7 @@ def _strip_candidates(layout: Layout, view: View, with_traffic: Container[str]) 
 
 
 def _most_notable(
-    pods: list[Pod], with_traffic: Container[str], wanted: Container[str]
+    layout: Layout, pods: list[Pod], with_traffic: Container[str], wanted: Container[str]
 ) -> list[Pod]:
     """Choose the pods of the strip: wanted ones, then those with problems, then with traffic."""
 
@@ -283,13 +292,13 @@ def _most_notable(
         has_no_problem = pod.state.tone in ("good", "idle")
         return has_no_problem, pod.key not in with_traffic
 
-    chosen = _choose(sorted(pods, key=rank), MAX_STRIP_PODS, wanted)
+    chosen = _choose(sorted(pods, key=rank), layout.horizontal(MAX_STRIP_PODS), wanted)
     return sorted(chosen, key=pods.index)
 
 
 def _place_services(layout: Layout, snapshot: Snapshot, wanted: Container[str]) -> None:
     services = list(layout.inventory.services.values())
-    shown = _services_to_show(services, snapshot, wanted)
+    shown = _services_to_show(services, layout.horizontal(MAX_SERVICES), snapshot, wanted)
     widths = {}
     if len(shown) == len(services):
         for service in shown:
@@ -310,10 +319,10 @@ def _place_services(layout: Layout, snapshot: Snapshot, wanted: Container[str]) 
 
 
 def _services_to_show(
-    services: Sequence[Service], snapshot: Snapshot, wanted: Container[str]
+    services: Sequence[Service], room: int, snapshot: Snapshot, wanted: Container[str]
 ) -> list[Service]:
     """Return the Services that get a box, from left to right."""
-    shown = _choose(services, MAX_SERVICES)
+    shown = _choose(services, room)
     if len(shown) > 2 and shown[-2].is_system and not shown[0].is_system:
         # The user's Services stand in the middle, between the system's.
         shown.insert(0, shown.pop(-2))
@@ -323,7 +332,7 @@ def _services_to_show(
     ranked = sorted(
         services, key=lambda service: (service.key not in faulty, service.key not in with_traffic)
     )
-    notable = _choose(ranked, MAX_SERVICES, wanted)
+    notable = _choose(ranked, room, wanted)
     # A notable Service takes the place of an idle one, and the others stay where they are.
     missing = [service for service in services if service in notable and service not in shown]
     for index, service in enumerate(shown):

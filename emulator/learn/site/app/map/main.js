@@ -1,6 +1,6 @@
 // Replaces the dashboard's start: shows only its Network page, in a frame of the lesson's page.
 
-import { network } from "./pages/network.js";
+import { MapPage } from "./pages/network.js";
 import { collapsePanel, coverStatus } from "./panel.js";
 import { restWithoutInput } from "./resting.js";
 import { h } from "./view/elements.js";
@@ -15,7 +15,7 @@ if (frameElement) {
   removal.signal.addEventListener("abort", () => themes.disconnect());
   addEventListener("pagehide", ({ persisted }) => persisted || removal.abort());
   copyTheme();
-  const map = network([], new AbortController().signal);
+  const map = new MapPage(new AbortController().signal, { fitsPane: true }).element;
   collapsePanel(map);
   restWithoutInput(map, removal.signal);
   if (/** @type {any} */ (frameElement).isLesson) coverStatus(map);

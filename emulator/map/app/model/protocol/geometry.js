@@ -16,6 +16,9 @@ const SAMPLES = 28;
 // How far a curve's control point may be pulled towards the center, in order of preference.
 const PULLS = [0.15, 0.3, 0.45, 0.6, 0.8, 1];
 
+/** Returns the smallest area in which a ring of so many nodes is legible. */
+export const leastSize = (count) => ({ width: 640, height: Math.min(420, 200 + 20 * count) });
+
 export const distance = (from, to) => Math.hypot(to[0] - from[0], to[1] - from[1]);
 
 /** @returns {Point} */

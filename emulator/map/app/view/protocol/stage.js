@@ -1,6 +1,6 @@
 // The Protocol view: the caption, the ring with its summary and legend, and the Events tab.
 
-import { Ring } from "../../model/protocol/geometry.js";
+import { Ring, leastSize } from "../../model/protocol/geometry.js";
 import { shortNames } from "../../model/protocol/labels.js";
 import { h } from "../elements.js";
 import { patch } from "../patch.js";
@@ -8,8 +8,6 @@ import { legendEntries } from "./legend.js";
 import { observerOf, ringPicture } from "./ring.js";
 import { caption, eventsTab } from "./narration.js";
 
-// A smaller area scrolls, so that the labels keep their size.
-const MIN_SIZE = { width: 640, height: 420 };
 // Countdowns are measured with one digit, so the texts are few unless the names change.
 const MAX_MEASURED = 4000;
 const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
@@ -54,7 +52,7 @@ export function protocolView({ onChoose, onSeek }) {
   const legend = h("ul", { class: "ring-legend", "aria-label": "Legend" });
   const narration = h("div", { class: "narration" });
   const measure = textMeasure();
-  let ring = new Ring([], MIN_SIZE.width, MIN_SIZE.height);
+  let ring = new Ring([], leastSize(0).width, leastSize(0).height);
 
   function drawText(history, time, selected, isPaused) {
     const state = history.stateAt(time);
@@ -71,8 +69,10 @@ export function protocolView({ onChoose, onSeek }) {
   }
 
   function fitRing(names) {
-    const width = Math.max(MIN_SIZE.width, Math.floor(area.getBoundingClientRect().width));
-    const height = Math.max(MIN_SIZE.height, Math.floor(area.getBoundingClientRect().height));
+    // A smaller area scrolls, so that the labels keep their size.
+    const least = leastSize(names.length);
+    const width = Math.max(least.width, Math.floor(area.getBoundingClientRect().width));
+    const height = Math.max(least.height, Math.floor(area.getBoundingClientRect().height));
     if (names !== ring.names || width !== ring.width || height !== ring.height)
       ring = new Ring(names, width, height);
   }

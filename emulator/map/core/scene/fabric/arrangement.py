@@ -20,16 +20,17 @@ from podwire.emulator.map.core.scene.fabric.tiers import blocks_of, centers, nei
 from podwire.emulator.map.core.scene.geometry import Box, bounds, spread
 from podwire.emulator.map.core.scene.inventory import inventory_of
 from podwire.emulator.map.core.scene.places import (
-    HEIGHT,
     LEFT,
     LOW_CARD_HEIGHT,
     MARGIN,
     MAX_CARD_WIDTH,
-    WIDTH,
+    MIN_FULL_CARD_GAP,
+    Gap,
     Lanes,
     Outline,
 )
 from podwire.emulator.map.core.scene.rows import Row
+from podwire.emulator.map.core.scene.tunnels import tunnel_kind
 from podwire.emulator.map.core.scene.workloads import place_workloads
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.topology import MANAGEMENT
@@ -55,18 +56,24 @@ _LINE_GAP: Final = 3
 _MIN_HOSTS_HEIGHT: Final = 4 * _LINE_PITCH
 _MAX_HOSTS_HEIGHT: Final = 12 * _LINE_PITCH
 
-# The vertical gaps, from the top.  Above the hosts are the strip and the captions of the racks,
+# The vertical gaps, from the top.  Between the strip and the hosts are the captions of the racks,
 # and perhaps those of the zones.
-_ABOVE_HOSTS: Final = 90
-_ABOVE_HOSTS_WITH_ZONES: Final = 110
+_ABOVE_HOSTS: Final = 26
+_ABOVE_HOSTS_WITH_ZONES: Final = 46
 _HOSTS_TO_CONTROL_LANE: Final = 10
 _HOSTS_TO_TUNNEL_LANE: Final = 20
 _HOSTS_TO_BARS: Final = 38
-_BARS_TO_TIERS: Final = 16
-_TIER_GAP: Final = 32
-_ABOVE_MANAGEMENT: Final = 4
+# Without a tunnel, its lane is free.
+_HOSTS_TO_BARS_WITHOUT_TUNNEL: Final = Gap(30, least=20)
+_BARS_TO_TIERS: Final = Gap(16, least=13)
+# The links between two tiers get more height as far as the hosts can spare it.
+_MIN_TIER_GAP: Final = 32
+_MAX_TIER_GAP: Final = 64
+_ABOVE_MANAGEMENT: Final = Gap(36, least=16)
 _ABOVE_MANAGEMENT_WITHOUT_TIERS: Final = 30
-_BELOW_MANAGEMENT: Final = 46
+_BELOW_MANAGEMENT: Final = Gap(46, least=42)
+# The links between the tiers get this share of the height that is left over.
+_SPARE_SHARE_FOR_LINKS: Final = 0.28
 
 # The picture grows wider rather than give a block, or a card in a tier, less than this.
 _MIN_BLOCK_PITCH: Final = 88
@@ -77,8 +84,7 @@ _SPINE_PITCH: Final = 240
 _MAX_TIER_CARD_WIDTH: Final = 176
 _MIN_TIER_CARD_GAP: Final = 6
 
-# For hosts with full cards: the gaps within a block and between blocks, and a block's margin.
-_CARD_GAP: Final = 22
+# For hosts with full cards: the gap between blocks, and a block's margin.
 _MIN_BLOCK_GAP: Final = 36
 _MAX_BLOCK_GAP: Final = 140
 _BLOCK_MARGIN: Final = 6
@@ -108,15 +114,20 @@ class _Priorities(NamedTuple):
     opened: str
 
 
+class _Heights(NamedTuple):
+    """The two heights that depend on how much room the rest of the picture leaves."""
+
+    hosts: float
+    tier_gap: float
+
+
 def fabric_layout(snapshot: Snapshot, view: View) -> FabricLayout:
     """Place the machines, links, pods and Services of a routed cluster."""
     inventory = inventory_of(snapshot, view)
     # An opened group makes the picture taller, and does not take height from the others.
-    draft = _place_machines(snapshot, replace(view, opened=""), inventory, _MIN_HOSTS_HEIGHT)
-    draft_row = draft.lanes[0]
-    available_height = draft_row.bottom - draft_row.top + HEIGHT - draft.height
-    hosts_height = max(_MIN_HOSTS_HEIGHT, min(_MAX_HOSTS_HEIGHT, available_height))
-    layout = _place_machines(snapshot, view, inventory, hosts_height)
+    least = _Heights(hosts=_MIN_HOSTS_HEIGHT, tier_gap=_MIN_TIER_GAP)
+    draft = _place_machines(snapshot, replace(view, opened=""), inventory, least)
+    layout = _place_machines(snapshot, view, inventory, _share_height(draft))
 
     hosts = tiers_of(layout.topology)[0]
     place_workloads(layout, snapshot, view, hosts)
@@ -128,21 +139,36 @@ def fabric_layout(snapshot: Snapshot, view: View) -> FabricLayout:
     return layout
 
 
+def _share_height(draft: FabricLayout) -> _Heights:
+    """Divide the height that a draft does not need among the hosts and the gaps between tiers."""
+    row = draft.lanes[0]
+    least_hosts = draft.least_full_card_height if draft.has_devices else _MIN_HOSTS_HEIGHT
+    spare = max(0, draft.size.height - draft.height + row.bottom - row.top - least_hosts)
+    gap_count = max(0, len(draft.tiers) - 1)
+    # Only the hosts' details give way, and not their number.
+    for_links = spare * _SPARE_SHARE_FOR_LINKS * gap_count if draft.has_devices else 0
+    for_links = max(for_links, spare - (_MAX_HOSTS_HEIGHT - least_hosts))
+    added = min(_MAX_TIER_GAP - _MIN_TIER_GAP, min(spare, for_links) // max(1, gap_count))
+    hosts = min(_MAX_HOSTS_HEIGHT, least_hosts + spare - added * gap_count)
+    return _Heights(hosts, tier_gap=_MIN_TIER_GAP + added)
+
+
 def _place_machines(
-    snapshot: Snapshot, view: View, inventory: Inventory, hosts_height: float
+    snapshot: Snapshot, view: View, inventory: Inventory, heights: _Heights
 ) -> FabricLayout:
     """Return a layout with the machines and their links, but no pods and Services yet."""
     topology = snapshot.evidence.topology
     hosts, *tiers = tiers_of(topology)
-    layout = FabricLayout(inventory, topology=topology, has_devices=len(hosts) <= MAX_DETAILED)
+    has_devices = len(hosts) <= MAX_DETAILED
+    layout = FabricLayout(inventory, view.size, topology=topology, has_devices=has_devices)
     priorities = _Priorities(notable_machines(snapshot, view, inventory), view.opened)
     tier_rows = _tier_rows(layout, tiers, priorities)
     blocks = blocks_of(hosts, topology)
-    layout.width = _picture_width(layout, blocks, tier_rows)
+    _set_width(layout, blocks, tier_rows)
 
     has_zones = any(host.zone for host in hosts)
-    top = layout.services_end + (_ABOVE_HOSTS_WITH_ZONES if has_zones else _ABOVE_HOSTS)
-    hosts_area = Box(x=LEFT, y=top, w=layout.width - 2 * MARGIN, h=hosts_height)
+    top = layout.strip_end + (_ABOVE_HOSTS_WITH_ZONES if has_zones else _ABOVE_HOSTS)
+    hosts_area = Box(x=LEFT, y=top, w=layout.width - 2 * MARGIN, h=heights.hosts)
     if layout.has_devices:
         host_cards = _place_full_cards(layout, blocks, hosts_area)
     else:
@@ -159,13 +185,18 @@ def _place_machines(
     )
     layout.lanes = [lanes]
 
-    y = cables.place_host_cables(layout, bars_top=bottom + _HOSTS_TO_BARS) + _BARS_TO_TIERS
+    bars_top = bottom + _HOSTS_TO_BARS
+    if tunnel_kind(snapshot.evidence) == "direct":
+        bars_top = bottom + layout.vertical(_HOSTS_TO_BARS_WITHOUT_TUNNEL)
+    y = cables.place_host_cables(layout, bars_top) + layout.vertical(_BARS_TO_TIERS)
     for row in tier_rows:
         _place_tier(layout, row, y)
-        y += LOW_CARD_HEIGHT + _TIER_GAP
-    y += _ABOVE_MANAGEMENT if tier_rows else _ABOVE_MANAGEMENT_WITHOUT_TIERS
+        gap_below = layout.vertical(_ABOVE_MANAGEMENT) if row is tier_rows[-1] else heights.tier_gap
+        y += LOW_CARD_HEIGHT + gap_below
+    if not tier_rows:
+        y += _ABOVE_MANAGEMENT_WITHOUT_TIERS
     layout.lanes = [lanes._replace(wire=y)]
-    layout.height = math.floor(y + _BELOW_MANAGEMENT)
+    layout.height = math.floor(y + layout.vertical(_BELOW_MANAGEMENT))
 
     servers = (*topology.of_kind("server"), *topology.of_kind("gateway"))
     layout.servers = [key("machine", server.name) for server in servers]
@@ -213,24 +244,28 @@ def _fit_cards(
     return [*cards, group]
 
 
-def _picture_width(
+def _set_width(
     layout: FabricLayout, blocks: Sequence[Block], tier_rows: Sequence[Sequence[str]]
-) -> int:
+) -> None:
+    """Make the picture wide enough for its widest row."""
+    hosts_across = sum(map(len, blocks)) if layout.has_devices else len(blocks)
+    between_blocks = (len(blocks) - 1) * (_MIN_BLOCK_GAP - MIN_FULL_CARD_GAP)
+    layout.widen_for(max([hosts_across, *map(len, tier_rows)]), extra_gaps=between_blocks)
     needed = 0
     if not layout.has_devices:
         needed = len(blocks) * _MIN_BLOCK_PITCH
     for row in tier_rows:
         needed = max(needed, len(row) * _MIN_TIER_PITCH)
-    return max(WIDTH, needed + 2 * MARGIN)
+    layout.width = max(layout.width, needed + 2 * MARGIN)
 
 
 def _place_full_cards(layout: FabricLayout, blocks: Sequence[Block], area: Box) -> list[str]:
     """Place the hosts side by side with equal widths, and return their keys."""
     host_count = sum(map(len, blocks))
-    gaps = _CARD_GAP * (host_count - len(blocks)) + _MIN_BLOCK_GAP * (len(blocks) - 1)
+    gaps = MIN_FULL_CARD_GAP * (host_count - len(blocks)) + _MIN_BLOCK_GAP * (len(blocks) - 1)
     card_width = min(MAX_CARD_WIDTH, (area.w - gaps) / max(1, host_count))
-    pitch = card_width + _CARD_GAP
-    block_widths = [len(block) * pitch - _CARD_GAP for block in blocks]
+    pitch = card_width + MIN_FULL_CARD_GAP
+    block_widths = [len(block) * pitch - MIN_FULL_CARD_GAP for block in blocks]
     block_edges = spread(block_widths, left=area.x, right=area.right, max_gap=_MAX_BLOCK_GAP)
     cards = []
     for block, left, block_width in zip(blocks, block_edges, block_widths, strict=True):

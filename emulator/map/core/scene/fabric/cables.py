@@ -41,11 +41,13 @@ _SIDE_FAN_HEIGHT: Final = 16
 _RAIL_PITCH: Final = 4
 _RAILS_WIDTH: Final = 12
 # The cables on the upper or lower edge of a tier's card, and the width that they leave free.
-_PORT_PITCH: Final = 22
+_PORT_PITCH: Final = 36
 _PORT_MARGINS: Final = 16
 # The bar of a segment without hosts: its distance from the highest port, and its overhang.
 _TIER_BAR_DEPTH: Final = 17
 _TIER_BAR_OVERHANG: Final = 12
+# A link between two tiers leaves both cards vertically, so that a session fits beside its ends.
+_STUB_LENGTH: Final = 7
 # Links within a tier pass below it, at each of these depths in turn.
 _SAME_TIER_DEPTHS: Final = (12, 18, 24)
 
@@ -211,9 +213,13 @@ def _wiring_without_hosts(
         return Wiring(segment_key, segment, cables={}, bar=bar)
     middle_x = (left + right) / 2
     if left_y != right_y:
-        # A straight line between two tiers.
+        # A diagonal line between two tiers.
         middle = middle_x, (left_y + right_y) / 2
-        return Wiring(segment_key, segment, {card: [port, middle] for card, port in ports.items()})
+        halves = {}
+        for card, (x, y) in ports.items():
+            stub_y = y + _STUB_LENGTH if y == top else y - _STUB_LENGTH
+            halves[card] = [(x, y), (x, stub_y), middle]
+        return Wiring(segment_key, segment, halves)
     # A U below two cards of the same tier.
     y = top + next(depths)
     cables = {card: [port, (port[0], y), (middle_x, y)] for card, port in ports.items()}

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.map.core.element import element
+from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import control
 from podwire.emulator.map.core.scene.geometry import along, beside, rounded
+from podwire.emulator.map.core.scene.places import STRIP_HEIGHT
 from podwire.emulator.map.core.scene.space import Drawing
+from podwire.emulator.map.core.scene.typography import width_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -24,8 +26,11 @@ if TYPE_CHECKING:
 _LINK_DISTANCE: Final = 5
 # The mark of a failed session is at this share of its line, away from the link's own label.
 _MARK_POSITION: Final = 0.15
-# The summaries stand as far left as they can, this far above the management network.
+# The distance of a summary above the management network, from the next one, and of its text from
+# the side of the picture.
 _SUMMARY_RISE: Final = 24
+_SUMMARY_PITCH: Final = 23
+_SUMMARY_INSET: Final = 14
 _SUMMARY_REACH: Final = 900
 # The protocols that have a session for each pair of machines.
 _PAIRWISE_PROTOCOLS: Final = ("BGP", "mesh")
@@ -61,11 +66,23 @@ def sessions(evidence: Evidence, layout: FabricLayout) -> Drawing:
         # A curve carries its own mark.
         to_mark = [end for end in elsewhere if not _is_between_hosts(end, layout)]
     labels += control.failure_marks(to_mark, layout)
-    spot = 0, layout.lanes[0].wire - _SUMMARY_RISE
     for protocol in protocols:
-        summary = control.summary(protocol, ends, evidence)
-        labels.append(layout.space.pill(summary, [spot], style="control", reach=_SUMMARY_REACH))
+        labels.append(_summary_label(control.summary(protocol, ends, evidence), layout))
     return Drawing(lines, labels)
+
+
+def _summary_label(summary: str, layout: FabricLayout) -> Element | None:
+    """Place a summary at a side of the picture: beside the last tier, or else above the racks."""
+    inset = width_of(summary) / 2 + _SUMMARY_INSET
+    lowest_y = layout.lanes[0].wire - _SUMMARY_RISE
+    strip_y = layout.strip_end - STRIP_HEIGHT / 2
+    spots = []
+    for y in (lowest_y, lowest_y - _SUMMARY_PITCH, strip_y, strip_y - _SUMMARY_PITCH):
+        spots += (inset, y), (layout.width - inset, y)
+    space = layout.space
+    return space.pill(summary, spots, style="control", reach=0) or space.pill(
+        summary, [(inset, strip_y)], style="control", reach=_SUMMARY_REACH
+    )
 
 
 def _protocols(evidence: Evidence) -> list[str]:
