@@ -31,6 +31,8 @@ class Event(NamedTuple):
     text: str
     key: str
     level: Level
+    # That of its ``Change``, or "" for a note about the log itself.
+    category: str = ""
 
 
 class EventLog:
@@ -85,7 +87,7 @@ def _merge(changes: Iterable[Change], now: float) -> list[Event]:
         if omitted := groups[MAX_ALIKE:]:
             first = omitted[0][0]
             text = f"{counted(sum(map(len, omitted)), 'more change')} of {category}"
-            events.append(Event(at=now, text=text, key=first.key, level=first.level))
+            events.append(Event(now, text, first.key, first.level, category))
     return events
 
 
@@ -95,4 +97,4 @@ def _shared_event(changes: Sequence[Change], now: float) -> Event:
     plural = "pods" if first.category == "pods" else "machines"
     subjects = listed({change.subject for change in changes}, plural)
     text = f"{subjects}: {first.text}" if subjects else first.text
-    return Event(at=now, text=text, key=first.key, level=first.level)
+    return Event(now, text, first.key, first.level, first.category)

@@ -13,6 +13,7 @@ from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.scene import draw, layout, legend
 from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.map.core.symptoms import symptom_details, symptom_events, symptoms_of
 from podwire.emulator.map.core.wording import join_present
 
 if TYPE_CHECKING:
@@ -54,11 +55,15 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
     """Return the frame of a view, without the fields that depend on the time or the server."""
     evidence = observation.snapshot.evidence.of_version(view.version)
     snapshot = replace(observation.snapshot, evidence=evidence)
+    events = observation.events
+    if view.hides_causes:
+        snapshot, events = symptoms_of(snapshot), symptom_events(events)
+        evidence = snapshot.evidence
     members: Sequence[str] = ()
     if view.selected.startswith("group/"):
         # Groups are not part of the cluster; the layout forms them.
         members = layout(snapshot, view).groups.get(view.selected, ())
-    frame = {
+    frame: Json = {
         "cluster": observation.cluster,
         "network": evidence.network,
         "protocol": _protocol_name(evidence),
@@ -68,7 +73,7 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
         "scene": draw(snapshot, view, overlay).to_json(),
         "legend": _legend(snapshot, view),
         "findings": [_finding(finding) for finding in snapshot.findings[:MAX_FINDINGS]],
-        "events": [event._asdict() for event in observation.events],
+        "events": [event._asdict() for event in events],
         "timers": [timer._asdict() for timer in observation.timers],
         "flows": [flow._asdict() for flow in snapshot.flows if _concerns(flow, view.namespace)],
         "endpoints": _probe_endpoints(evidence, view.namespace),
@@ -78,6 +83,9 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
         "interval_s": observation.interval_s,
         "stale": observation.stale,
     }
+    if view.hides_causes:
+        frame["details"] = symptom_details(frame["details"])
+        frame["hidden_findings"] = snapshot.hidden_findings
     actions.add_commands(frame, observation.cluster)
     return frame
 
@@ -107,7 +115,8 @@ def _heading(evidence: Evidence) -> str:
 def _summary(snapshot: Snapshot) -> str:
     """Count the nodes and the findings, as in "3 nodes, no findings"."""
     nodes = snapshot.evidence.topology.of_kind("node")
-    return f"{_how_many(len(nodes), 'node')}, {_how_many(len(snapshot.findings), 'finding')}"
+    finding_count = len(snapshot.findings) + snapshot.hidden_findings
+    return f"{_how_many(len(nodes), 'node')}, {_how_many(finding_count, 'finding')}"
 
 
 def _how_many(count: int, noun: str) -> str:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 MAX_VALUE_LENGTH: Final = 1024
 # "probe" and "step" are not part of a view; the server of the stream reads them.
-_PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "size", "probe", "step")
+_PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "size", "causes", "probe", "step")
 
 
 def parse_view(query: Mapping[str, Sequence[str]]) -> View:
@@ -24,6 +24,7 @@ def parse_view(query: Mapping[str, Sequence[str]]) -> View:
         selected=given.get("selected", ""),
         opened=given.get("opened", ""),
         size=_parse_size(given.get("size")),
+        hides_causes=_hides_causes(given.get("causes", "shown")),
     )
 
 
@@ -39,6 +40,12 @@ def _single_values(query: Mapping[str, Sequence[str]]) -> dict[str, str]:
             raise ValueError(f"the parameter {name} has more than {MAX_VALUE_LENGTH} characters")
         given[name] = values[0]
     return given
+
+
+def _hides_causes(text: str) -> bool:
+    if text not in ("shown", "hidden"):
+        raise ValueError(f"causes: expected shown or hidden, got {text!r}")
+    return text == "hidden"
 
 
 def _parse_size(text: str | None) -> Size:

@@ -93,6 +93,8 @@ class Snapshot:
     nic_loads: tuple[NicLoad, ...] = ()
     # Earlier findings that cannot be checked now; ``findings`` ends with labelled copies of them.
     last_known: tuple[Finding, ...] = ()
+    # The number of findings that ``symptoms`` has removed.
+    hidden_findings: int = 0
 
 
 @dataclass(frozen=True)
@@ -112,3 +114,5 @@ class View:
     version: int = 0
     # The area for which the picture is laid out.  It scrolls if it needs more, and never shrinks.
     size: Size = FULL_SIZE
+    # Whether only symptoms are shown; see ``symptoms``.
+    hides_causes: bool = False

@@ -41,8 +41,12 @@ pytestmark = [
 ]
 
 MARKUP = "<img src=x onerror=alert(1)> <b>bold</b> &amp; </script>"
-FAULT = ".picture [data-finding]"
-HEALTHY = "[data-connection=live]:has(.healthy):not(:has(.picture [data-finding]))"
+FAULT = ".picture .hidden-findings"
+HEALTHY = "[data-connection=live]:has(.healthy):not(:has(.picture :is(.mark, .hidden-findings)))"
+PICTURE = f"{MAP}.querySelector('.picture')"
+FITS_PANE = f"{PICTURE}.scrollHeight === {PICTURE}.clientHeight"
+SMALLEST_TEXT_PX = f"""Math.min(...[...{PICTURE}.querySelectorAll("text")].map(
+  (text) => parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a))"""
 SOLVED = "[...document.querySelectorAll('.card.solved')].map((each) => each.hash)"
 # Reports a lesson as solved, for the tests that need no cluster.
 SOLVING_WORKER = """onmessage = ({ data }) => {
@@ -82,13 +86,13 @@ async def solve_overlay(page: Page) -> None:
     await on_map(page, FAULT)
     await press_on_map(page, '.picture [data-key="machine/node-1"][tabindex]')
     assert await on_map(page, "#panel-details .selection", ".checkVisibility()") == [True]
-    assert await on_map(page, "#panel-details [data-key=Findings]", ".checkVisibility()") == [False]
+    # The open panel leaves the picture less room, but its text keeps its size.
+    await page.until(f"{FITS_PANE} && {SMALLEST_TEXT_PX} >= 12")
+    assert "HARDENING" not in await page.evaluate(f"{MAP}.body.textContent")
     await press_on_map(page, "#tab-status")
-    for giveaway in (".findings", "#announcer"):
-        assert await on_map(page, giveaway, ".checkVisibility()") == [False]
-    await press_on_map(page, ".cover button")
-    assert await on_map(page, "#announcer", ".checkVisibility()") == [True]
-    await page.until(f"{MAP}.body.innerText.includes('8472')")
+    await press_on_map(page, "#panel-status .cover button")
+    await on_map(page, ".picture [data-finding]")
+    await page.until(f"{MAP}.body.innerText.includes('HARDENING')")
     await page.click(".commands button", "kubectl exec client -- curl -sS -m 2 http://10.3.0.80")
     assert (await run(page, ""))[0] == 28
     assert await check(page) == "failed"

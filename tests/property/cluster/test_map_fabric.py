@@ -173,7 +173,7 @@ def test_a_session_between_routers_keeps_its_distance_from_its_cable(
     found = shapes_of(draw(cluster(fields), replace(ALL, size=size)).to_json())
     tiers_top = min(card.box.bottom for card in found.cards if "tor-" in card.name)
     lines = [line for line in found.lines if line.box.top >= tiers_top - 0.1]
-    cables = [line.points for line in lines if line.name.startswith("cable")]
+    cables = [line.points for line in lines if {"cable", "link"} <= {*line.name.split()}]
     sessions = [line.points for line in lines if "session" in line.name]
     assert len(sessions) == len(cables) == rack_count * spines
     for session in sessions:

@@ -26,7 +26,7 @@ export class MapStream {
     this.#onFrame = onFrame;
     this.#onError = onError;
     signal.addEventListener("abort", () => this.#stop.abort());
-    document.addEventListener("visibilitychange", () => this.#reopen(), { signal });
+    document.addEventListener("visibilitychange", () => this.reopen(), { signal });
   }
 
   get isShowing() {
@@ -37,10 +37,11 @@ export class MapStream {
   show(query) {
     if (query === this.#query) return;
     this.#query = query;
-    this.#reopen();
+    this.reopen();
   }
 
-  #reopen() {
+  /** Starts the stream again, which then repeats the present state. */
+  reopen() {
     this.#stop.abort();
     if (this.#signal.aborted || !this.isShowing) return;
     this.#stop = new AbortController();

@@ -27,6 +27,7 @@
  * @property {import("../view/patch.js").Tree} scene
  * @property {{sample: import("../view/patch.js").Tree, text: string}[]} [legend]
  * @property {Finding[]} findings
+ * @property {number} [hidden_findings] Only in a frame without causes, which lists no findings.
  * @property {{at: number, text: string, key: string, level: string}[]} events
  * @property {{text: string, key: string, expires_at: number}[]} timers
  * @property {Flow[]} flows
@@ -96,6 +97,12 @@ export function protocolQuery({ selected = "" }, { endpoints }, ring) {
   const isMissing = isNode && ring?.omitted && !ring.nodes?.includes(nameOf(selected));
   return isMissing ? String(new URLSearchParams({ protocol: nameOf(selected) })) : "";
 }
+
+/** @param {Frame} frame */
+export const hidesCauses = (frame) => frame.hidden_findings !== undefined;
+
+/** @param {Frame} frame */
+export const findingCount = (frame) => frame.findings.length + (frame.hidden_findings ?? 0);
 
 /** Returns the name in a key: `web` for `service/default/web`. */
 export const nameOf = (key) => key.slice(key.lastIndexOf("/") + 1);

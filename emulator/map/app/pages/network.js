@@ -6,6 +6,7 @@ import { prepareSaving, save } from "../api/save.js";
 import { History, Recorder } from "../model/history.js";
 import { announcement, protocolQuery, sizeOf, streamQuery } from "../model/map.js";
 import { Player } from "../model/player.js";
+import { withoutCauses } from "../model/protocol/symptoms.js";
 import { h, setText } from "../view/elements.js";
 import { chosenNamespace, currentRoute } from "../view/links.js";
 import { MapView } from "../view/network/map-view.js";
@@ -36,6 +37,7 @@ export class MapPage {
   #clockOffsetS = -Infinity;
   // The area for which the picture is laid out; "" for that of a whole window.
   #size = "";
+  #hidesCauses;
 
   #player = new Player(recorder.history, true);
   #outcome = outcomeView();
@@ -47,9 +49,12 @@ export class MapPage {
 
   /**
    * @param {AbortSignal} signal
-   * @param {{fitsPane?: boolean}} [options] With `fitsPane`, the picture is laid out for its area.
+   * @param {object} [options]
+   * @param {boolean} [options.fitsPane] Whether the picture is laid out for its area.
+   * @param {boolean} [options.hidesCauses] Whether only symptoms are shown, until the user asks.
    */
-  constructor(signal, { fitsPane = false } = {}) {
+  constructor(signal, { fitsPane = false, hidesCauses = false } = {}) {
+    this.#hidesCauses = hidesCauses;
     // A selection would dim the probe's path, which only the picture of the cluster shows.
     const show = (changes) =>
       this.#view.change(changes.probe ? { ...changes, selected: "", view: "" } : changes);
@@ -62,6 +67,7 @@ export class MapPage {
       follow: () => this.#follow(),
       advance: () => this.#interruption || recorder.advance(Date.now() / 1000 + this.#clockOffsetS),
       save: () => this.#save(),
+      showCauses: () => this.#showCauses(),
     });
     this.element = this.#view.element;
     this.element.append(this.#announcer);
@@ -106,12 +112,20 @@ export class MapPage {
   #follow() {
     const { query } = currentRoute();
     const namespace = chosenNamespace();
-    const ofPage = { size: this.#size };
+    const ofPage = { size: this.#size, causes: this.#hidesCauses ? "hidden" : "" };
     this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace, ofPage));
     if (!this.#frame?.protocol) return;
     const { ring } = recorder.history.stateAt(this.#player.time);
     const wanted = protocolQuery(query, this.#frame, ring);
     if (wanted || !this.#events.isShowing) this.#events.show(wanted || "protocol=");
+  }
+
+  #showCauses() {
+    this.#hidesCauses = false;
+    // The injected faults are only in a stream's first line.
+    this.#events.reopen();
+    this.#player.goLive();
+    this.#view.openTab(currentRoute().query.tab || "status");
   }
 
   async #act(action) {
@@ -167,7 +181,7 @@ export class MapPage {
     this.#line = line;
     this.#protocolError = "";
     this.#setClock(line.now);
-    recorder.addLine(line);
+    recorder.addLine(this.#hidesCauses ? withoutCauses(line) : line);
   }
 
   /** @param {import("../api/client.js").ApiError | null} error */

@@ -34,7 +34,7 @@ def legend(snapshot: Snapshot, view: View) -> list[tuple[Element, str]]:
     counter = rect(Box(x=5, y=0, w=18, h=14), "count", radius=4)
     add("pod count", counter, text("2", x=14, y=7, style="middle"), style="good")
     if "wire" in view.layers:
-        add("cable", path(_LINE, "rail"))
+        add("cable (state hidden)" if view.hides_causes else "cable", path(_LINE, "rail"))
     # Without tunnels, the packets of a routed cluster follow its links, and no pipe is drawn.
     follows_links = kind == "direct" and snapshot.evidence.topology.is_routed
     if "tunnels" in view.layers and not follows_links:
@@ -44,5 +44,6 @@ def legend(snapshot: Snapshot, view: View) -> list[tuple[Element, str]]:
         add("control plane", path(_LINE, "session"))
     if "traffic" in view.layers:
         add("traffic", path(_ARROW, "head"), style="flow")
-    add("finding", element("circle", cx=14, cy=7, r=7), style="mark")
+    if not view.hides_causes:
+        add("finding", element("circle", cx=14, cy=7, r=7), style="mark")
     return entries

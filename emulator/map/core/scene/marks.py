@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.scene.places import MIN_CARD_HEIGHT
 from podwire.emulator.map.core.scene.shapes import text
 from podwire.emulator.map.core.scene.space import MARK_OVERLAP
+from podwire.emulator.map.core.scene.typography import width_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,10 +26,13 @@ MAX_MARKS: Final = 4
 _RADIUS: Final = 11
 # How far a mark may move from its subject to find room.
 _REACH: Final = 120
+_CORNER_INSET: Final = 16
 
 
 def marks(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     """Yield a numbered disc for each finding that there is room for."""
+    if snapshot.hidden_findings and (label := _hidden_findings(snapshot.hidden_findings, layout)):
+        yield label
     marks_at: Counter[Point] = Counter()
     for number, finding in enumerate(snapshot.findings, start=1):
         spot = _preferred_spot(finding, layout)
@@ -48,6 +53,13 @@ def marks(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
             data_finding=finding.kind,
             data_subject=finding_key(finding),
         )
+
+
+def _hidden_findings(count: int, layout: Layout) -> Element | None:
+    """Return a label that says that something is wrong, in a place that points at nothing."""
+    label = f"✕ {counted(count, 'hidden finding')}"
+    corner = width_of(label) / 2 + _CORNER_INSET, _CORNER_INSET
+    return layout.space.pill(label, [corner], style="bad hidden-findings", reach=layout.width)
 
 
 def _preferred_spot(finding: Finding, layout: Layout) -> Point:

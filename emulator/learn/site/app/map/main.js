@@ -1,7 +1,7 @@
 // Replaces the dashboard's start: shows only its Network page, in a frame of the lesson's page.
 
 import { MapPage } from "./pages/network.js";
-import { collapsePanel, coverStatus } from "./panel.js";
+import { collapsePanel } from "./panel.js";
 import { restWithoutInput } from "./resting.js";
 import { h } from "./view/elements.js";
 
@@ -15,9 +15,9 @@ if (frameElement) {
   removal.signal.addEventListener("abort", () => themes.disconnect());
   addEventListener("pagehide", ({ persisted }) => persisted || removal.abort());
   copyTheme();
-  const map = new MapPage(new AbortController().signal, { fitsPane: true }).element;
+  const hidesCauses = Boolean(/** @type {any} */ (frameElement).isLesson);
+  const map = new MapPage(new AbortController().signal, { fitsPane: true, hidesCauses }).element;
   collapsePanel(map);
   restWithoutInput(map, removal.signal);
-  if (/** @type {any} */ (frameElement).isLesson) coverStatus(map);
   document.body.replaceChildren(h("main", {}, map));
 } else location.replace("../index.html");

@@ -1,4 +1,4 @@
-// Adapts the map's side panel to a small pane, and to a learner who wants to find the cause.
+// Adapts the map's side panel to a small pane.
 
 import { h } from "./view/elements.js";
 import { currentRoute } from "./view/links.js";
@@ -20,20 +20,4 @@ export function collapsePanel(map) {
     map
       .querySelector(".picture")
       .addEventListener(type, () => currentRoute().query.selected && expand());
-}
-
-/** Hides the findings, which name the cause and the remedy, until the learner asks for them. */
-export function coverStatus(map) {
-  const panel = map.querySelector("#panel-status");
-  const onclick = () => {
-    cover.remove();
-    panel.focus();
-  };
-  const cover = h(
-    "div",
-    { class: "cover" },
-    h("p", { class: "soft" }, "Podwire's findings give away the cause. Try the terminal first."),
-    h("button", { type: "button", onclick }, "Show findings"),
-  );
-  panel.prepend(cover);
 }

@@ -3,7 +3,7 @@
 /**
  * @typedef {{near: string[], far?: string[], cut?: boolean, one_way?: boolean, text: string}} Link
  * @typedef {{name: string, summary: string, messages: Record<string, string>}} Explanations
- * @typedef {Explanations & {routers?: string[]}} Protocol
+ * @typedef {Explanations & {routers?: string[], hidesCauses?: boolean}} Protocol
  *
  * @typedef {object} Event Which properties it has depends on its kind.
  * @property {string} kind The stream's kinds, and the page's own: opened, ring, gap, resumed.

@@ -1,8 +1,8 @@
 // The Flows tab: who talks to whom, with rates and drops.
 
-import { nameOf, rate } from "../../model/map.js";
+import { hidesCauses, nameOf, rate } from "../../model/map.js";
 import { tree } from "../patch.js";
-import { nothing, subject } from "./parts.js";
+import { causesCover, nothing, subject } from "./parts.js";
 
 /** @param {import("../../model/map.js").Flow} flow */
 export const hasDrops = (flow) => flow.drops_per_s > 0 || Boolean(flow.is_unanswered);
@@ -70,7 +70,8 @@ export function flowTable(flows, controls) {
  * @param {boolean} onlyDrops
  * @param {(onlyDrops: boolean) => void} onFilter
  */
-export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
+export function flowsTab(frame, controls, onlyDrops, onFilter) {
+  const { flows } = frame;
   const shown = onlyDrops ? flows.filter(hasDrops) : flows;
   const onchange = ({ target }) => onFilter(target.checked);
   return [
@@ -83,5 +84,6 @@ export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
     shown.length
       ? flowTable(shown, controls)
       : nothing(onlyDrops ? "No flow has drops." : "No recent traffic."),
+    hidesCauses(frame) && causesCover("Flows with drops between machines are hidden.", controls),
   ];
 }

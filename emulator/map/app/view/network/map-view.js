@@ -1,12 +1,20 @@
 // Shows one moment of a history: the toolbar, the picture, the timeline and the side panel.
 // The live page and a saved replay both consist of this view. The URL holds what it shows.
 
-import { LAYERS, layersOf, linkKey, toggledLayers } from "../../model/map.js";
+import {
+  LAYERS,
+  findingCount,
+  hidesCauses,
+  layersOf,
+  linkKey,
+  toggledLayers,
+} from "../../model/map.js";
 import { h, isShortcut, setText } from "../elements.js";
 import { changeQuery, currentRoute } from "../links.js";
 import { patch } from "../patch.js";
 import { protocolView } from "../protocol/stage.js";
 import { flowsTab } from "./flows.js";
+import { causesCover } from "./parts.js";
 import { sceneView } from "./scene.js";
 import { detailsTab } from "./selection.js";
 import { statusTab } from "./status.js";
@@ -23,6 +31,7 @@ import { toolbarView } from "./toolbar.js";
  * @property {() => void} follow Requests the frames of the URL's view.
  * @property {() => void} advance Extends the history to the present.
  * @property {() => void} save
+ * @property {() => void} showCauses
  */
 
 // The intervals between drawings of the ring, and of everything else.
@@ -44,6 +53,7 @@ export class MapView {
   #status = h("div");
   #flows = h("div");
   #details = h("div");
+  #probeCover = h("div");
   /** @type {import("../../model/map.js").Frame | null} The frame in the picture. */
   #drawn = null;
   #drawnAtMs = 0;
@@ -71,13 +81,14 @@ export class MapView {
       onView: (view) => this.#switchTo(view),
       onSave: cluster?.save,
     });
+    const probe = cluster && h("div", {}, this.#probeCover, cluster.probe.element);
     this.#tabs = tabsView(
       [
         { name: "events", title: "Events", content: this.#protocol.narration },
         { name: "status", title: "Status", content: this.#status },
         { name: "flows", title: "Flows", content: this.#flows },
         { name: "details", title: "Details", content: this.#details },
-        ...(cluster ? [{ name: "probe", title: "Probe", content: cluster.probe.element }] : []),
+        ...(probe ? [{ name: "probe", title: "Probe", content: probe }] : []),
       ],
       (tab) => this.change({ tab }),
     );
@@ -254,11 +265,15 @@ export class MapView {
         this.openTab("probe");
         this.#cluster?.probe.choose(role, key);
       },
+      showCauses: this.#cluster?.showCauses,
     };
     const filter = (onlyDrops) => this.change({ flows: onlyDrops ? "drops" : "" });
-    this.#tabs.count("status", frame.findings.length);
+    this.#tabs.count("status", findingCount(frame));
     patch(this.#status, ...statusTab(frame, controls, time));
     patch(this.#flows, ...flowsTab(frame, controls, query.flows === "drops", filter));
     patch(this.#details, ...detailsTab(frame, controls));
+    const isCovered = hidesCauses(frame);
+    patch(this.#probeCover, isCovered && causesCover("A probe reports why it fails.", controls));
+    if (this.#cluster) this.#cluster.probe.element.hidden = isCovered;
   }
 }

@@ -10,6 +10,7 @@ import { tree } from "../patch.js";
  * @property {((action: import("../../model/map.js").Action) => void) | null} act Null while no
  *   action is possible.
  * @property {(role: "source" | "target", key: string) => void} probe
+ * @property {(() => void) | undefined} showCauses Undefined in a saved replay.
  */
 
 /** Returns a titled part of a tab. */
@@ -62,6 +63,20 @@ export function actionRow(action, canAct, { act, moment }) {
     commandLine(command),
   );
 }
+
+/**
+ * Says what a frame without causes leaves out, and offers to show it.
+ *
+ * @param {string} text
+ * @param {Controls} controls
+ */
+export const causesCover = (text, { showCauses }) =>
+  tree(
+    "div",
+    { class: "cover" },
+    tree("p", { class: "soft" }, text),
+    showCauses && tree("button", { type: "button", onclick: showCauses }, "Show causes"),
+  );
 
 const READ_ONLY = tree(
   "p",

@@ -1,8 +1,8 @@
 // The Details tab: the selection's actions and tables.
 
-import { isMachine } from "../../model/map.js";
+import { hidesCauses, isMachine } from "../../model/map.js";
 import { tree } from "../patch.js";
-import { actionRow, nothing, section, whyNoActions } from "./parts.js";
+import { actionRow, causesCover, nothing, section, whyNoActions } from "./parts.js";
 
 /** @param {import("../../model/map.js").DetailTable} table */
 function tableOf({ title, columns, rows }) {
@@ -23,7 +23,8 @@ function tableOf({ title, columns, rows }) {
  * @param {import("../../model/map.js").Frame} frame
  * @param {import("./parts.js").Controls} controls
  */
-export function detailsTab({ details, endpoints, can_act }, controls) {
+export function detailsTab(frame, controls) {
+  const { details, endpoints, can_act } = frame;
   const isLive = controls.moment === "live";
   if (!isLive && (!details || (controls.selected && controls.selected !== details.key))) {
     const text = "A recording has the details only of what was selected at the time.";
@@ -57,5 +58,6 @@ export function detailsTab({ details, endpoints, can_act }, controls) {
     isMachine(key) &&
       tree("p", { class: "soft hint" }, "Shift+click another machine to select the link to it."),
     ...tables.map(tableOf),
+    hidesCauses(frame) && causesCover("Settings, devices, routes and actions are hidden.", controls),
   ];
 }

@@ -1,9 +1,18 @@
 // The Status tab: findings, running timers, active faults and events.
 
-import { countdown } from "../../model/map.js";
+import { countdown, findingCount, hidesCauses } from "../../model/map.js";
+import { counted } from "../../model/text.js";
 import { tree } from "../patch.js";
 import { flowTable, hasDrops } from "./flows.js";
-import { actionRow, commandLine, nothing, section, subject, whyNoActions } from "./parts.js";
+import {
+  actionRow,
+  causesCover,
+  commandLine,
+  nothing,
+  section,
+  subject,
+  whyNoActions,
+} from "./parts.js";
 
 // The Flows tab has all of them.
 const MAX_FLOWS = 3;
@@ -63,12 +72,15 @@ export function statusTab(frame, controls, now) {
       subject(controls, key, text),
     );
   const list = (name, items) => tree("ol", { class: name }, ...items);
+  const hidden = frame.hidden_findings
+    ? `Podwire has ${counted(frame.hidden_findings, "finding")}. Try the terminal first.`
+    : "Injected faults and changes are hidden.";
   return [
     section(
       "Findings",
-      findings.length
-        ? list("findings", findings.map(finding))
-        : tree("p", { class: "healthy" }, "No problems found."),
+      findings.length > 0 && list("findings", findings.map(finding)),
+      findingCount(frame) === 0 && tree("p", { class: "healthy" }, "No problems found."),
+      hidesCauses(frame) && causesCover(hidden, controls),
     ),
     timers.length > 0 && section("Running timers", list("timers", timers.map(timer))),
     faults.length > 0 && section("Active faults", list("faults", faults.map(fault))),

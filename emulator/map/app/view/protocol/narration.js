@@ -151,7 +151,7 @@ export function caption(history, time, observer) {
     tree("p", { class: `${name} ${tone}` }, ...words(text));
   const [truth] = truthsOf(state);
   const calm = {
-    tone: truth ? "neutral" : "good",
+    tone: truth || history.protocol?.hidesCauses ? "neutral" : "good",
     text: `${history.protocol?.name}: no node doubts another.`,
   };
   const headline = focusOf(state, time);
@@ -239,7 +239,7 @@ function logList(state, observer, onSeek) {
  */
 export function eventsTab(history, time, observer, onSeek) {
   if (!history.protocol) return [nothing("Waiting for the nodes' events.")];
-  const { name, summary, messages, routers } = history.protocol;
+  const { name, summary, messages, routers, hidesCauses } = history.protocol;
   const state = history.stateAt(time);
   const [truths, facts] = [truthsOf(state), factsOf(state, observer, time)];
   const omitted = state.ring?.omitted ?? 0;
@@ -257,7 +257,9 @@ export function eventsTab(history, time, observer, onSeek) {
     ),
     section(
       "What is true",
-      truths.length ? factList(truths) : nothing("No fault is injected, and no node is stopped."),
+      truths.length > 0 && factList(truths),
+      hidesCauses && nothing("Injected faults are hidden. The Status tab can show them."),
+      !truths.length && !hidesCauses && nothing("No fault is injected, and no node is stopped."),
     ),
     section(
       observer ? `What ${observer} believes` : "What the nodes believe",

@@ -11,6 +11,7 @@ import { arc, centeredText, disc } from "./shapes.js";
 const STATUS_WORDS = new Map([
   ["down", "stopped"],
   ["hung", "hung"],
+  ["silent", "no events"],
   ["unsupported", "no events"],
 ]);
 // A node's tag shows its own note, such as a refutation, for this long.

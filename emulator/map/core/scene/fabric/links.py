@@ -59,6 +59,8 @@ class _Link(NamedTuple):
     # By the key of the card; healthy and idle cables have no entry.
     conditions: Mapping[str, _Condition]
     bytes_per_s: Mapping[str, float]
+    # Whether the state of each of its interfaces is known.
+    is_known: bool
 
     @property
     def worst_condition(self) -> _Condition:
@@ -90,12 +92,14 @@ def links(snapshot: Snapshot, layout: FabricLayout) -> Drawing:
     marks: list[Element] = []
     labels = []
     for wiring in layout.wirings.values():
+        ports = layout.topology.ports[wiring.segment.name]
         link = _Link(
             wiring,
             subnets=", ".join(map(str, wiring.segment.prefixes)),
             properties=properties(wiring.segment, layout.topology),
             conditions=_conditions(snapshot.evidence, layout, wiring),
             bytes_per_s=_busy_cables(rates, layout, wiring),
+            is_known=all(nic_state(port, snapshot.evidence) for port in ports),
         )
         if wiring.bar is None:
             line, label = _draw_line(link, layout)
@@ -159,7 +163,7 @@ def _cable(data: str, style: str) -> Element:
 
 
 def _selectable_link(link: _Link, tooltip: str, shapes: Sequence[Element]) -> Element:
-    state = link.worst_condition.style or "up"
+    state = link.worst_condition.style or ("up" if link.is_known else "unknown")
     return selectable(*shapes, key=link.wiring.key, label=tooltip, style="link", data_state=state)
 
 
