@@ -351,7 +351,7 @@ LATER: Final = (
     ("agents.calico.parts.pinning", "agents.calico.tools.pinning"),
     ("agents.calico.parts.policy_problems", "agents.calico.tools.policy_problems"),
     ("agents.calico.parts.policy_rulings", "agents.calico.tools.policy_rulings"),
-    ("agents.calico.parts.protocol", "agents.calico.node.protocol"),
+    ("agents.calico.parts.protocol", "agents.bird.protocol"),
     ("agents.calico.parts.racks", "agents.calico.node.racks"),
     ("agents.calico.parts.readiness", "agents.calico.node.readiness"),
     ("agents.calico.parts.reasons", "agents.calico.node.reasons"),

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.bfd_sessions import BfdSessions
     from podwire.agents.bird.core.config import SpeakerConfig
-    from podwire.agents.bird.core.events import Event
+    from podwire.agents.bird.core.events import Event, MessageTap
     from podwire.agents.bird.core.machine.kernel import KernelProtocol
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.netlink import RoutingNamespace
@@ -57,6 +57,8 @@ class WireSpeaker:
         self._exporter: KernelProtocol | None = None
         self._daemon: BirdDaemon | None = None
         self._bfd: BfdSessions | None = None
+        # For the map's viewers; ``update_tap`` applies a change.
+        self.watchers: list[MessageTap] = []
 
     @property
     def speaker(self) -> Speaker | None:
@@ -99,6 +101,19 @@ class WireSpeaker:
             return []
         return disabled_protocols(self.speaker, machine, ip, forwards=machine in question.path)
 
+    def update_tap(self) -> None:
+        """Give the running speaker the current ``watchers``."""
+        if self.speaker is not None:
+            self.speaker.set_tap(self._tap())
+
+    def _tap(self) -> MessageTap | None:
+        taps = self._taps()
+        if not taps:
+            return None
+        from podwire.agents.bird.observers import Taps
+
+        return taps[0] if len(taps) == 1 else Taps(taps)
+
     def bfd_rows(self) -> Sequence[BfdRow]:
         """Return the BFD sessions."""
         return () if self._bfd is None else self._bfd.rows()
@@ -138,7 +153,11 @@ class WireSpeaker:
     # For subclasses
 
     def _make_speaker(self, env: RoleEnv, now: float) -> Speaker:
-        return Speaker(self.config, env.rng, now=now, kernel=self._port)
+        return Speaker(self.config, env.rng, now=now, kernel=self._port, tap=self._tap())
+
+    def _taps(self) -> list[MessageTap]:
+        """Return everything that observes the speaker's messages."""
+        return self.watchers.copy()
 
     def _make_daemon(
         self, env: RoleEnv, speaker: Speaker, on_event: Callable[[Event], None]

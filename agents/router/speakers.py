@@ -45,6 +45,11 @@ class RouterSpeakers:
         """Return the routes and sessions."""
         return merged([bird.wants(daemon) for bird in self._birds.values()])
 
+    @property
+    def lowest_version(self) -> RouterBird:
+        """The speaker of the router's lowest IP version, which the map's protocol view shows."""
+        return self._birds[min(self._birds)]
+
     def reasons(self, question: Question) -> list[Reason]:
         """Return what birdc has changed about the routes to an address."""
         birds = self._birds.values()

@@ -4,6 +4,9 @@ The page's Protocol view draws the nodes on a *ring*, with the messages between 
 subscribes to each node on the ring, and adds what the nodes cannot report themselves: injected
 faults, and that a node is down.  Five times a second, it sends a line with the pending events.  The
 first line also describes the protocol, and a line lists the ring's nodes whenever they change.
+
+If the nodes speak BGP, the routers that do so count as nodes here, and the page draws rows instead
+of a ring.
 """
 
 from __future__ import annotations
@@ -18,8 +21,9 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.diagnosis.gather import why_down
 from podwire.emulator.host.control.node import UNKNOWN_METHOD, NodeClient
+from podwire.emulator.map.core.protocol_tiers import rows_of
 from podwire.emulator.net.faults import HANG, SLOW, LinkFault, ProcessFault
-from podwire.emulator.net.topology import ActiveFault
+from podwire.emulator.net.topology import ActiveFault, Machine, Topology
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
@@ -32,6 +36,8 @@ if TYPE_CHECKING:
 
 # More nodes are not legible on a ring; the others are not asked for events.
 MAX_NODES: Final = 32
+# Of these places, routers take at most this many from the nodes.
+MAX_ROUTERS: Final = 16
 # A full ring's snapshots fit.  A viewer that falls further behind gets new ones instead of events.
 MAX_PENDING: Final = 4096
 INTERVAL_S: Final = 0.2
@@ -58,6 +64,9 @@ class ProtocolStream:
         # The events for the next line.
         self._pending: list[ProtocolEvent] = []
         self._nodes: dict[str, ComponentStatus] = {}
+        # The names of those that are routers, and the topology's JSON if there are any.
+        self._routers: list[str] = []
+        self._topology: Json = {}
         # The task that subscribes to each node on the ring.
         self._ring: dict[str, asyncio.Task[None]] = {}
         # As they were last reported: the state and the text of each node that gives no events, and
@@ -72,7 +81,7 @@ class ProtocolStream:
         """
         status = await self._status()
         line: Json = {"protocol": _describe_protocol(status)}
-        if unknown := set(wanted).difference(node["name"] for node in status["nodes"]):
+        if unknown := set(wanted).difference(_participants(status)):
             raise UsageError(f"protocol: the cluster has no node {min(unknown)!r}")
         self._update(status, wanted, self._clock())
         polling = asyncio.create_task(self._poll(wanted), name="map.protocol")
@@ -81,7 +90,7 @@ class ProtocolStream:
             while not polling.done():
                 ring = self._describe_ring()
                 if ring != sent_ring:
-                    line |= ring
+                    line |= ring | self._describe_tiers()
                     sent_ring = ring
                 events = sorted(self._pending, key=lambda event: event["t"])
                 self._pending = []
@@ -99,6 +108,11 @@ class ProtocolStream:
         names = [name for name in self._nodes if name in self._ring]
         return {"nodes": names, "omitted": len(self._nodes) - len(names)}
 
+    def _describe_tiers(self) -> Json:
+        if not self._routers:
+            return {}
+        return {"tiers": rows_of(Topology.from_json(self._topology), shown=self._ring)}
+
     async def _poll(self, wanted: Collection[str]) -> None:
         while True:
             # A fault is dated back to the last reading, so that it precedes its effects.
@@ -109,7 +123,9 @@ class ProtocolStream:
 
     def _update(self, status: ClusterStatus, wanted: Collection[str], at: float) -> None:
         """Follow a new status: update the ring, and report changed faults with the time ``at``."""
-        self._nodes = {node["name"]: node for node in status["nodes"]}
+        self._nodes = _participants(status)
+        self._routers = [router["name"] for router in _bgp_routers(status)]
+        self._topology = status["topology"]
         faults = [ActiveFault.from_json(active).fault for active in status["topology"]["faults"]]
         self._drop_removed_nodes()
         self._fill_ring(wanted, faults)
@@ -126,12 +142,17 @@ class ProtocolStream:
             self._pending.append({"t": self._clock(), "kind": "note", "text": text})
 
     def _fill_ring(self, wanted: Collection[str], faults: Sequence[Fault]) -> None:
-        """Subscribe to nodes while the ring has room: first wanted ones, then faulty ones."""
+        """Subscribe to nodes while the ring has room: wanted ones, faulty ones, then routers."""
         down = {name for name, node in self._nodes.items() if why_down(node)}
         faulty = set(down)
         for fault in _between_machines(faults):
             faulty.update(target.name for target in fault.targets)
-        for name in sorted(self._nodes, key=lambda name: (name not in wanted, name not in faulty)):
+        first_routers = self._routers[:MAX_ROUTERS]
+
+        def rank(name: str) -> tuple[bool, ...]:
+            return name not in wanted, name not in faulty, name not in first_routers
+
+        for name in sorted(self._nodes, key=rank):
             if name in self._ring and name in down and name not in self._absent:
                 # Its subscription would end only with a timeout; a new one reports it immediately.
                 self._ring.pop(name).cancel()
@@ -143,7 +164,7 @@ class ProtocolStream:
         daemon = networks.find(network).units[0]
         places_on_ring = set()
         for name in self._ring:
-            places_on_ring |= {name, f"{name}/{daemon}"}
+            places_on_ring |= {name, f"{name}/{'bird' if name in self._routers else daemon}"}
         remaining = []
         for fault in faults:
             if (
@@ -213,9 +234,34 @@ def _describe_protocol(status: ClusterStatus) -> Json:
         raise UsageError(f"the network {status['network']} has no protocol view")
     name, description_file = protocol_view
     description = {"name": name, **yaml.safe_load(description_file.read_text("utf-8"))}
-    if routers := status.get("routers"):
-        description["routers"] = [router["name"] for router in routers]
+    # These report no events.
+    participants = _participants(status)
+    others = [
+        each["name"] for each in status.get("routers", ()) if each["name"] not in participants
+    ]
+    if others:
+        description["routers"] = others
     return description
+
+
+def _participants(status: ClusterStatus) -> dict[str, ComponentStatus]:
+    """Return the machines that speak the pod network's protocol, by name."""
+    return {machine["name"]: machine for machine in (*status["nodes"], *_bgp_routers(status))}
+
+
+def _bgp_routers(status: ClusterStatus) -> list[ComponentStatus]:
+    """Return the routers that speak BGP, if that is the pod network's protocol."""
+    routers = status.get("routers")
+    protocol_view = networks.find(status["network"]).protocol_view
+    if not routers or protocol_view is None or protocol_view[0] != "BGP":
+        return []
+    machines = map(Machine.from_json, _router_entries(status))
+    speakers = {machine.name for machine in machines if machine.speaks_bgp}
+    return [router for router in routers if router["name"] in speakers]
+
+
+def _router_entries(status: ClusterStatus) -> list[Json]:
+    return [machine for machine in status["topology"]["machines"] if machine["kind"] == "router"]
 
 
 def _between_machines(faults: Sequence[Fault]) -> list[LinkFault]:

@@ -453,7 +453,7 @@ class CalicoNode(NodeNetwork):
 
     def watch_protocol(self, report: ProtocolReport) -> None:
         """Report the sessions of the cluster's lowest IP version."""
-        from podwire.agents.calico.node.protocol import BgpWatcher
+        from podwire.agents.bird.protocol import BgpWatcher
 
         BgpWatcher(report, self._birds[min(self._config.families)])
 

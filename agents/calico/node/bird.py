@@ -109,8 +109,6 @@ class NodeBird(WireSpeaker):
         self._control: BirdControl | None = None
         self._bmp: BmpClient | None = None
         self._mrt: MrtLog | None = None
-        # For the map's viewers; ``update_tap`` applies a change.
-        self.watchers: list[MessageTap] = []
 
     def close(self) -> None:
         """Close the listening socket if bird never ran."""
@@ -295,18 +293,8 @@ class NodeBird(WireSpeaker):
                 except OSError as error:
                     env.log.warning("mrt: %s: %s", error.filename, error.strerror)
 
-    def update_tap(self) -> None:
-        """Give the running speaker the current ``watchers``."""
-        if self.speaker is not None:
-            self.speaker.set_tap(self._tap())
-
-    def _tap(self) -> MessageTap | None:
-        taps = [tap for tap in (self._bmp, self._mrt, *self.watchers) if tap is not None]
-        if not taps:
-            return None
-        from podwire.agents.bird.observers import Taps
-
-        return taps[0] if len(taps) == 1 else Taps(taps)
+    def _taps(self) -> list[MessageTap]:
+        return [tap for tap in (self._bmp, self._mrt, *self.watchers) if tap is not None]
 
     # -- events ------------------------------------------------------------------------------------
 

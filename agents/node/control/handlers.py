@@ -334,11 +334,18 @@ class Handlers:
         now = call.param("now", float) or self._env.clock.time()
         report = ProtocolReport(self._config.name, now, set(call.param("ignored", list)))
         pods, (daemon, *_) = self._services.pods, self._config.pod_network.units
-        if pods is not None:
-            with report.cleanup:
+        with report.cleanup:
+            if (router := self._services.router) is not None:
+                from podwire.agents.bird.protocol import BgpWatcher
+
+                BgpWatcher(report, router.lowest_version)
+                (daemon,) = self._services.units
+            elif pods is not None:
                 pods.watch_protocol(report)
-                async for each in report.batches(daemon, self._services.units[daemon].gate):
-                    yield each
+            else:
+                return
+            async for each in report.batches(daemon, self._services.units[daemon].gate):
+                yield each
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

@@ -384,21 +384,62 @@ async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Pag
     timed = await values(page, ".member:has(.timer)", "dataset.key")
     assert timed == ["machine/node-0", "machine/node-2"]
     await page.shows("node-0's BGP hold timer for node-2 expires in")
+    # Each label is nearer to the timer's owner than to any other node.
+    owners = await page.evaluate("""[...document.querySelectorAll(".tag-box.warn")].map((tag) => {
+      const box = tag.getBoundingClientRect();
+      const gap = (member) => {
+        const { left, right, top, bottom } = member.getBoundingClientRect();
+        const across = Math.max(0, left - box.right, box.left - right);
+        return Math.hypot(across, Math.max(0, top - box.bottom, box.top - bottom));
+      };
+      const members = [...document.querySelectorAll(".ring-area .member")];
+      const [nearest] = members.sort((one, other) => gap(one) - gap(other));
+      return [nearest.dataset.key, tag.textContent.split(" · ")[0]];
+    })""")
+    assert owners == [
+        ["machine/node-0", "node-0's hold timer for node-2"],
+        ["machine/node-2", "node-2's hold timer for node-0"],
+    ]
 
 
-async def test_a_crashed_router_is_listed_although_it_is_not_on_the_ring(page: Page) -> None:
+async def test_racks_show_the_routers_and_all_their_sessions(page: Page) -> None:
     async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        async with cluster.crash("tor-0"), cluster.crash("node-1/bird"):
-            await asyncio.sleep(5)
+        await asyncio.sleep(2)
+        async with cluster.cut("tor-1", "spine-0"), cluster.crash("tor-0"):
+            await replay.until(lambda: replay.belief("tor-1", "spine-0") != "Established")
+            await replay.until(lambda: replay.belief("spine-1", "tor-0") != "Established")
+            await asyncio.sleep(3)
+        await replay.until(lambda: replay.belief("node-0", "tor-0") == "Established")
 
-    replay = record(scenario, network="calico", nodes=2, racks=2)
-    assert {text for each in replay.find("links") for text in each["others"]} == {
-        "tor-0 has crashed"
-    }
+    replay = record(scenario, network="calico", nodes=3, racks=2)
     await show(page, replay.lines)
-    await seek(page, faults(replay)[0] + 4, "machine/node-0")
-    assert "tor-0 has crashed" in await values(page, ".facts .truth")
-    await page.shows("Routers are not on the ring", "not a peer", "node-0 reports the state")
+    await seek(page, faults(replay)[0] - 0.5)
+    assert sorted(await hops(page, ".sessions .good")) == [
+        ["node-0", "tor-0"],
+        ["node-1", "tor-1"],
+        ["node-2", "tor-0"],
+        *(["spine-0", tor] for tor in ("tor-0", "tor-1")),
+        *(["spine-1", tor] for tor in ("tor-0", "tor-1")),
+    ]
+    await page.shows("7 of 7 sessions up")
+    await seek(page, faults(replay)[-1] - 1)
+    assert ["spine-0", "tor-1"] in await hops(page, ".sessions .bad")
+    assert await values(page, ".member[data-status=down]", "dataset.key") == ["machine/tor-0"]
+    assert await violations_throughout(page, 3) == []
+
+
+async def test_hidden_causes_leave_the_beliefs_but_not_the_faults(page: Page) -> None:
+    replay = recording("gossip", 8)
+    lines = await page.evaluate(f"""import("./model/protocol/symptoms.js").then(
+      ({{ withoutCauses }}) => {json.dumps(replay.lines)}.map(withoutCauses))""")
+    for cause in ("Injected", "powered off", "podwire heal"):
+        assert cause in json.dumps(replay.lines)
+        assert cause not in json.dumps(lines)
+    await show(page, lines)
+    await seek(page, faults(replay)[2] + 6)
+    await page.shows("Injected faults are hidden", "consider")
+    assert await values(page, ".ring-area .faults *") == []
+    assert "No fault is injected" not in await page.evaluate("document.body.innerText")
 
 
 async def test_the_timeline_steps_through_events_and_replays_slowly(

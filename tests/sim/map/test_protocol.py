@@ -8,6 +8,7 @@ import random
 import re
 from collections import Counter
 from itertools import permutations
+from typing import Any
 
 import pytest
 
@@ -377,3 +378,49 @@ def test_an_impossible_view_is_rejected(network, error):
             await anext(stream_of(cluster).lines(["node-9"]))
 
     run(scenario, network, 1)
+
+
+@pytest.mark.podwire(time="virtual", nodes=4, racks=2, network="calico")
+async def test_routers_report_their_sessions_and_messages(podwire_cluster: podwire.Cluster) -> None:
+    async with watching(podwire_cluster, "spine-1") as replay:
+        assert replay.lines[0]["tiers"] == [
+            ["node-0", "node-2", "node-1", "node-3"],
+            ["tor-0", "tor-1"],
+            ["spine-0", "spine-1"],
+        ]
+        for node, peer in (("node-0", "tor-0"), ("tor-0", "node-0"), ("spine-1", "tor-1")):
+            assert replay.belief(node, peer) == "Established"
+        async with podwire_cluster.crash("node-0/bird"):
+            await replay.until(lambda: replay.belief("tor-0", "node-0") != "Established")
+        await replay.until(lambda: replay.find("sent", node="tor-0", peer="node-0", label="OPEN"))
+        await replay.until(lambda: replay.find("received", node="node-0", label="UPDATE"))
+
+
+@pytest.mark.thorough("weave", "calico")
+@pytest.mark.parametrize(
+    "options",
+    [{"network": "gossip"}, {"network": "calico", "racks": 2}, {"network": "weave"}],
+    ids=lambda options: options["network"],
+)
+def test_a_subscription_changes_no_later_message(options: dict[str, Any]) -> None:
+    """The daemons' timers have random jitter, so one more random number would move them all."""
+
+    async def later_messages(*, is_watched_before: bool) -> list[tuple[float, str, str, str]]:
+        async with podwire.Cluster(time="virtual", nodes=3, **options) as cluster:
+            started_at = now()
+            async with contextlib.AsyncExitStack() as stack:
+                if is_watched_before:
+                    await stack.enter_async_context(watching(cluster))
+                await asyncio.sleep(started_at + 2 - now())
+                async with cluster.cut("node-0", "node-1"):
+                    await asyncio.sleep(started_at + 7 - now())
+            await asyncio.sleep(started_at + 8 - now())
+            async with watching(cluster) as replay:
+                await asyncio.sleep(12 if options["network"] == "weave" else 4)
+        sent = replay.find("sent")
+        return sorted((each["t"], each["node"], each["peer"], each["label"]) for each in sent)
+
+    unwatched = podwire.run(lambda: later_messages(is_watched_before=False), time="virtual", seed=0)
+    watched = podwire.run(lambda: later_messages(is_watched_before=True), time="virtual", seed=0)
+    assert unwatched
+    assert watched == unwatched

@@ -136,12 +136,12 @@ export class Recorder {
   }
 
   /** @param {import("./protocol/events.js").Line} line */
-  addLine({ now, protocol, nodes, omitted, events = [] }) {
+  addLine({ now, protocol, nodes, omitted, tiers, events = [] }) {
     const first = events.reduce((least, { t }) => Math.min(least, t), now);
     const own = [
       protocol && marker("opened", first),
       this.#hasEventGap && marker("resumed", Math.max(first, this.history.end)),
-      nodes && marker("ring", first, { nodes, omitted }),
+      nodes && marker("ring", first, { nodes, omitted, tiers }),
     ].flatMap((each) => each || []);
     this.#hasEventGap = false;
     this.history.protocol = protocol ?? this.history.protocol;

@@ -3,7 +3,8 @@
 /**
  * @typedef {{near: string[], far?: string[], cut?: boolean, one_way?: boolean, text: string}} Link
  * @typedef {{name: string, summary: string, messages: Record<string, string>}} Explanations
- * @typedef {Explanations & {routers?: string[], hidesCauses?: boolean}} Protocol
+ * @typedef {{routers?: string[], sessionTimers?: boolean, hidesCauses?: boolean}} Traits
+ * @typedef {Explanations & Traits} Protocol
  *
  * @typedef {object} Event Which properties it has depends on its kind.
  * @property {string} kind The stream's kinds, and the page's own: opened, ring, gap, resumed.
@@ -25,6 +26,7 @@
  * @property {string[]} [others] The injected faults that the ring does not draw.
  * @property {string[]} [nodes]
  * @property {number} [omitted]
+ * @property {string[][]} [tiers] The rows of `nodes`, if they include routers.
  * @property {number} [arrives] When a message's arrival is shown, if it was reported.
  * @property {boolean} [isTraced] Whether a message's arrival would have been reported.
  * @property {string} [prober] The node to whose round a message belongs; see rounds.js.
@@ -38,6 +40,7 @@
  * @property {Protocol} [protocol] Only in a stream's first line.
  * @property {string[]} [nodes]
  * @property {number} [omitted]
+ * @property {string[][]} [tiers]
  * @property {Event[]} [events]
  */
 

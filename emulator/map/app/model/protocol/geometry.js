@@ -68,6 +68,8 @@ export class Ring {
     this.names = names;
     this.width = width;
     this.height = height;
+    /** @type {string[][] | undefined} Only in the subclass that has rows. */
+    this.tiers = undefined;
     /** @type {Point} */
     this.center = [width / 2, height / 2];
     const ellipse = (radius) => {
@@ -118,13 +120,27 @@ export class Ring {
     return [beyond(from), ...found, beyond(to)];
   }
 
+  /**
+   * Returns the control points that a curve may have, in order of preference.
+   *
+   * @param {Point} middle The middle of the straight line.
+   * @param {Point} _right The direction to the right of that line.
+   */
+  controlPoints(middle, _right) {
+    return PULLS.map((pull) => between(middle, this.center, pull));
+  }
+
+  /** A shorter curve is bent further if possible. */
+  get minLength() {
+    return MIN_LENGTH;
+  }
+
   #search(from, to, lane, isTrimmed) {
     const length = distance(from, to);
     const right = [(from[1] - to[1]) / length, (to[0] - from[0]) / length];
     const shift = lane * Math.min(26, length / 8);
     const others = [...this.places.values()].filter((point) => point !== from && point !== to);
-    const candidates = PULLS.map((pull) => {
-      const [x, y] = between(between(from, to, 0.5), this.center, pull);
+    const candidates = this.controlPoints(between(from, to, 0.5), right).map(([x, y]) => {
       const control = [x + shift * right[0], y + shift * right[1]];
       const at = (share) =>
         between(between(from, control, share), between(control, to, share), share);
@@ -134,7 +150,7 @@ export class Ring {
       );
     });
     const isClear = (point) => others.every((other) => distance(point, other) > this.radius + RIM);
-    const isLong = (points) => 2 * distance(points[0], pointAt(points, 0.5)) >= MIN_LENGTH;
+    const isLong = (points) => 2 * distance(points[0], pointAt(points, 0.5)) >= this.minLength;
     const usable = candidates.filter((points) => points.every(isClear));
     return usable.find(isLong) ?? usable.at(-1) ?? candidates[candidates.length - 1];
   }

@@ -17,7 +17,8 @@ const TURNS = [0, 0.35, -0.35, 0.7, -0.7, 1.1, -1.1, 1.5, -1.5];
 const NAME_SIZES = [16, 15, 14, 13, 12];
 
 /**
- * Returns the text inside each node: its name, the part that differs, or else its position.
+ * Returns the text inside each node: its name, the part that differs, its name in two lines, its
+ * initial and number, or else its position.
  *
  * @param {string[]} names
  * @param {number} radius
@@ -29,12 +30,18 @@ export function shortNames(names, radius, measure) {
   );
   const prefix = prefixes.findLast((each) => names.every((name) => name.startsWith(each))) ?? "";
   const positions = names.map((_, index) => String(index + 1));
-  for (const texts of [names, names.map((name) => name.slice(prefix.length))]) {
-    const fits = (size) => texts.every((text) => measure(text, size) <= 2 * radius - 8);
-    const size = NAME_SIZES.find(fits);
-    if (size) return { texts, size, isPosition: false };
+  const initials = names.map((name) => name[0] + name.replace(/^\D*/, ""));
+  const stacked = names.map((name) => name.replace(/-(?=\d+$)/, "\n"));
+  const choices = [names, names.map((name) => name.slice(prefix.length)), stacked];
+  if (new Set(initials).size === names.length) choices.push(initials);
+  for (const texts of choices) {
+    const lines = texts.flatMap((text) => text.split("\n"));
+    const fits = (size) => lines.every((text) => measure(text, size) <= 2 * radius - 8);
+    const size = (texts === stacked ? NAME_SIZES.slice(-1) : NAME_SIZES).find(fits);
+    const isComplete = texts === names || texts === stacked;
+    if (size) return { texts, size, isPosition: false, isComplete };
   }
-  return { texts: positions, size: 12, isPosition: true };
+  return { texts: positions, size: 12, isPosition: true, isComplete: false };
 }
 
 /** Gives each label the first free place; so the most important ones must come first. */

@@ -34,6 +34,25 @@ export function opinionsOf(state, name) {
 }
 
 /**
+ * Returns for each session of these nodes the belief of one end: the worse one, if they differ.
+ *
+ * @param {State} state
+ * @param {string[]} viewers
+ */
+export function sessionsOf(state, viewers) {
+  /** @type {Map<string, Event>} */
+  const sessions = new Map();
+  const severityOf = (belief) => SEVERITY.indexOf(belief.tone ?? "neutral");
+  for (const name of viewers)
+    for (const belief of state.members.get(name)?.beliefs.values() ?? []) {
+      const key = JSON.stringify([name, belief.peer].sort());
+      const isWorse = !sessions.has(key) || severityOf(belief) < severityOf(sessions.get(key));
+      if (isWorse && state.nodes.includes(belief.peer)) sessions.set(key, belief);
+    }
+  return [...sessions.values()];
+}
+
+/**
  * Returns the doubts that these nodes have from their own observation, and not from hearsay.
  * A peer that a detour reaches is not in doubt.
  *
@@ -67,21 +86,23 @@ const isSilenced = (state, from, to) =>
   state.members.get(from)?.status?.state === "down" || isCut(state, from, to);
 
 /**
- * Returns for each node the timer about it that expires first. A routine timer, which each
- * heartbeat restarts, counts only after half of its time, or if no heartbeat can arrive.
+ * Returns for each node the timer that expires first. A routine timer, which each heartbeat
+ * restarts, counts only after half of its time, or if no heartbeat can arrive.
  *
  * @param {State} state
  * @param {string[]} owners
+ * @param {boolean} [byOwner] Whether a node gets its own timers, instead of those about it.
  * @returns {Map<string, Event & {since: number, until: number}>}
  */
-export function runningTimers(state, owners, time) {
+export function runningTimers(state, owners, time, byOwner = false) {
   const first = new Map();
   for (const owner of owners)
     for (const timer of state.members.get(owner)?.timers.values() ?? []) {
       const { peer, routine, t, since = t, until = 0 } = timer;
       const isDue = !routine || time > (since + until) / 2 || isSilenced(state, peer, owner);
-      if (isDue && until < (first.get(peer)?.until ?? Infinity))
-        first.set(peer, { ...timer, since });
+      const name = byOwner ? owner : peer;
+      if (isDue && until < (first.get(name)?.until ?? Infinity))
+        first.set(name, { ...timer, since });
     }
   return first;
 }

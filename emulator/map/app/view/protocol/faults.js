@@ -1,6 +1,6 @@
 // The injected link faults: a fence for a partition, and a line for each other faulty link.
 
-import { isCut, someNames, upNodes } from "../../model/protocol/summary.js";
+import { isCut, sessionsOf, someNames, upNodes } from "../../model/protocol/summary.js";
 import { counted } from "../../model/text.js";
 import { tree } from "../patch.js";
 import { arrow, line } from "./shapes.js";
@@ -33,6 +33,16 @@ function runsOf(names, side) {
 }
 
 /**
+ * Returns the pairs of nodes that have a link: all on a ring, and else those with a session.
+ *
+ * @param {Pick<Drawing, "ring" | "state">} drawing
+ */
+function linksOf({ ring: { names, tiers }, state }) {
+  if (tiers) return sessionsOf(state, names).map(({ node, peer }) => [node, peer]);
+  return names.flatMap((from, index) => names.slice(index + 1).map((to) => [from, to]));
+}
+
+/**
  * Returns the nodes on both sides of a fault, and whether it divides all running nodes.
  *
  * @param {Drawing} drawing
@@ -45,6 +55,12 @@ function sidesOf({ ring, state }, link) {
   const pairs = ones.flatMap((from) =>
     others.filter((to) => to !== from).map((to) => ({ from, to, link })),
   );
+  if (ring.tiers) {
+    // Most machines of a routed cluster have no link to each other.
+    const linked = new Set(linksOf({ ring, state }).map(([from, to]) => keyOf(from, to)));
+    const onLinks = pairs.filter(({ from, to }) => linked.has(keyOf(from, to)));
+    return { link, ones, others, pairs: onLinks.length ? onLinks : pairs, isFence: false };
+  }
   const isSplit = upNodes(state).every((name) => ones.includes(name) !== others.includes(name));
   return { link, ones, others, pairs, isFence: isSplit && pairs.length > MAX_PAIRS };
 }
@@ -112,9 +128,7 @@ function boldLines(drawing, pairs) {
  */
 function thinLines(drawing, pairs) {
   const { ring, state, focus, observer, annotations } = drawing;
-  const all = ring.names.flatMap((from, index) =>
-    ring.names.slice(index + 1).map((to) => [from, to]),
-  );
+  const all = linksOf(drawing);
   const intact = all.filter(([from, to]) => !isCut(state, from, to) && !isCut(state, to, from));
   const cutCount = all.length - intact.length;
   const degraded = pairs.filter(({ link }) => !link.cut);

@@ -26,8 +26,9 @@ const member = (attributes, ...shapes) =>
  *
  * @param {string} naming What the text in a node means, if that is not its name.
  * @param {boolean} hasUpdates
+ * @param {boolean} hasTiers Whether the lines are sessions, and not routes.
  */
-export function legendEntries(naming, hasUpdates) {
+export function legendEntries(naming, hasUpdates, hasTiers) {
   const rim = [
     arc(CENTER, 7, 0, 0.35, "rim bad"),
     arc(CENTER, 7, 0.35, 0.6, "rim warn"),
@@ -45,8 +46,10 @@ export function legendEntries(naming, hasUpdates) {
       group("routine", line(LINE.slice(0, 2)), disc(CENTER, 2.5, "head")),
     ),
     entry("lost", "messages", group("lost bad", line(LINE.slice(0, 2)), cross([20, 9], 4))),
-    entry("direct route", "direct", line(LINE)),
-    entry("detour", "detours", ...arrow(LINE, 11)),
+    hasTiers && entry("session", "sessions", group("good", line(LINE))),
+    hasTiers && entry("session down", "sessions", group("bad", line(LINE))),
+    !hasTiers && entry("direct route", "direct", line(LINE)),
+    !hasTiers && entry("detour", "detours", ...arrow(LINE, 11)),
     entry("really cut", "faults", line(LINE, "cut")),
     entry("not cut", "faults", line(LINE, "intact")),
     entry("really stopped", "nodes", member({ "data-status": "down" })),

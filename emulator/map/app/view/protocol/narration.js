@@ -265,10 +265,10 @@ export function eventsTab(history, time, observer, onSeek) {
       observer ? `What ${observer} believes` : "What the nodes believe",
       facts.length ? factList(facts) : nothing("No doubts, and no detours."),
       routers &&
-        nothing("Routers are not on the ring, and report no events. The Cluster view shows them."),
+        nothing("Routers that do not speak this protocol are only in the Cluster view."),
       omitted > 0 &&
         nothing(
-          `The ring omits ${counted(omitted, "node")}, and so do these counts. ` +
+          `The ${state.ring?.tiers ? "picture" : "ring"} omits ${counted(omitted, "node")}, and so do these counts. ` +
             "Select one in the Cluster view to add it.",
         ),
     ),

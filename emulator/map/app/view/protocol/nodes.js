@@ -4,7 +4,7 @@ import { subjectOf } from "../../model/protocol/focus.js";
 import { shortNames } from "../../model/protocol/labels.js";
 import { opinionsOf, someNames, timeLeft } from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
-import { arc, centeredText, disc } from "./shapes.js";
+import { arc, centeredLines, disc } from "./shapes.js";
 
 /** @typedef {import("./ring.js").Drawing} Drawing */
 
@@ -43,6 +43,23 @@ function verdictOf({ state, observer }, name) {
 }
 
 /**
+ * Returns the tag of a session's timer, which stands beside the node that runs it.
+ *
+ * @param {import("../../model/protocol/events.js").Event} timer
+ */
+function ownTimerTag({ node, peer, label = "timer", until }, time) {
+  // A narrow place loses the protocol's name first, as in "BGP hold timer".
+  const short = label.replace(/^[A-Z]+ /, "");
+  const texts = [
+    `${node}'s ${short} for ${peer}`,
+    `${node}'s ${short}`,
+    `${node} waits for ${peer}`,
+    `waits for ${peer}`,
+  ].map((text) => `${text} · ${timeLeft(until, time)}`);
+  return { name: node, tone: "warn", texts, word: short };
+}
+
+/**
  * Returns a node's tag: its texts from long to short, and the word for it in the summary.
  *
  * @param {Drawing} drawing
@@ -58,13 +75,15 @@ function tagOf(drawing, name, withNote) {
   );
   if (withNote && !observer && note?.label && time - note.at < NOTE_SHOWN_S)
     return [{ name, tone: note.tone ?? "neutral", texts: [note.label], word: note.label }];
+  if (timer?.node === name) return [ownTimerTag(timer, time)];
   if (timer && tone !== "bad") {
     const left = timeLeft(timer.until, time);
     const words = tone === "good" ? [timer.label ?? ""] : texts;
     const timed = [...words.map((text) => `${text} · ${left}`), left];
     return [{ name, tone: "warn", texts: timed, word: words.at(-1) ?? "timer" }];
   }
-  const word = texts.at(-1);
+  // Between tiers, the line of each session shows its state.
+  const word = drawing.ring.tiers && name !== observer ? undefined : texts.at(-1);
   return word && tone !== "good" ? [{ name, tone, texts, word }] : [];
 }
 
@@ -150,7 +169,7 @@ export function nodeShapes(drawing) {
       disc(place, ring.radius, "body"),
       ...rimOf(drawing, name, tone),
       left > 0 && arc(place, ring.radius + 5.5, 1 - left, 1, "timer"),
-      centeredText(place, size, texts[index]),
+      ...centeredLines(place, size, texts[index]),
     );
   });
 }

@@ -10,6 +10,7 @@ import { faultLines } from "./faults.js";
 import { detourLines, directLines, doubtLines, spreadLines } from "./lines.js";
 import { messageLines } from "./messages.js";
 import { nodeShapes, tagBeliefs, tagStoppedNodes } from "./nodes.js";
+import { sessionLines } from "./sessions.js";
 
 /**
  * @typedef {object} Drawing What the parts of the picture are drawn from.
@@ -52,20 +53,22 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const drawing = {
     ...{ state, ring, time, observer, viewers, measure, annotations },
     focus: focusOf(state, time),
-    timers: runningTimers(state, viewers, time),
+    timers: runningTimers(state, viewers, time, history.protocol?.sessionTimers),
     update: spreadingUpdate(state, time),
     fences: [],
     labels: new Labels(ring, measure),
   };
   // The order of these calls is the priority of their labels.
   tagBeliefs(drawing);
+  const sessions = ring.tiers ? sessionLines(drawing) : [];
   const faults = faultLines(drawing);
   tagStoppedNodes(drawing);
   const doubts = doubtLines(drawing);
   const detours = detourLines(drawing);
   const messages = messageLines(drawing, history, isStill);
   const layers = {
-    direct: directLines(drawing),
+    direct: ring.tiers ? [] : directLines(drawing),
+    sessions,
     spread: spreadLines(drawing),
     ...{ faults, messages, detours, doubts },
     nodes: nodeShapes(drawing),

@@ -71,6 +71,17 @@ export const centeredText = ([x, y], size, text) =>
   tree("text", { x: round(x), y: round(y + 0.35 * size), "font-size": size }, text);
 
 /**
+ * Returns the lines of a text, one below the other.
+ *
+ * @param {Point} point
+ */
+export function centeredLines([x, y], size, text) {
+  const lines = text.split("\n");
+  const top = y - ((lines.length - 1) * size) / 2;
+  return lines.map((each, index) => centeredText([x, top + index * size], size, each));
+}
+
+/**
  * Returns a label, or nothing if it has found no place.
  *
  * @param {import("../../model/protocol/labels.js").Box | null} box

@@ -2,6 +2,7 @@
 
 import { Ring, leastSize } from "../../model/protocol/geometry.js";
 import { shortNames } from "../../model/protocol/labels.js";
+import { Tiers, leastSizeOfTiers } from "../../model/protocol/tiers.js";
 import { h } from "../elements.js";
 import { patch } from "../patch.js";
 import { legendEntries } from "./legend.js";
@@ -57,24 +58,28 @@ export function protocolView({ onChoose, onSeek }) {
   function drawText(history, time, selected, isPaused) {
     const state = history.stateAt(time);
     const observer = observerOf(state, selected);
-    const { texts, isPosition } = shortNames(ring.names, ring.radius, measure);
+    const { texts, isPosition, isComplete } = shortNames(ring.names, ring.radius, measure);
     const naming = isPosition
       ? "Nodes are numbered in order."
       : `${texts.at(-1)} = ${ring.names.at(-1)}`;
     // A screen reader reads each step, but could not keep up with the live events.
     words.ariaLive = isPaused ? "polite" : "off";
     patch(words, ...caption(history, time, observer));
-    patch(legend, ...legendEntries(texts === ring.names ? "" : naming, state.updates.size > 0));
+    const note = isComplete ? "" : naming;
+    patch(legend, ...legendEntries(note, state.updates.size > 0, Boolean(ring.tiers)));
     patch(narration, ...eventsTab(history, time, observer, onSeek));
   }
 
-  function fitRing(names) {
+  /** @param {import("../../model/protocol/state.js").ProtocolState} state */
+  function fitRing(state) {
+    const [names, tiers] = [state.nodes, state.ring?.tiers];
     // A smaller area scrolls, so that the labels keep their size.
-    const least = leastSize(names.length);
+    const least = tiers ? leastSizeOfTiers(tiers) : leastSize(names.length);
     const width = Math.max(least.width, Math.floor(area.getBoundingClientRect().width));
     const height = Math.max(least.height, Math.floor(area.getBoundingClientRect().height));
-    if (names !== ring.names || width !== ring.width || height !== ring.height)
-      ring = new Ring(names, width, height);
+    const isSame = tiers ? tiers === ring.tiers : names === ring.names;
+    if (!isSame || width !== ring.width || height !== ring.height)
+      ring = tiers ? new Tiers(tiers, width, height) : new Ring(names, width, height);
   }
 
   return {
@@ -85,7 +90,7 @@ export function protocolView({ onChoose, onSeek }) {
      * @param {{selected: string, isStill: boolean, withText: boolean}} options
      */
     update({ history, time, isLive, isPlaying }, { selected, isStill, withText }) {
-      fitRing(history.stateAt(time).nodes);
+      fitRing(history.stateAt(time));
       if (withText) drawText(history, time, selected, !isLive && !isPlaying);
       const { picture, summary } = ringPicture(history, time, ring, { selected, isStill, measure });
       patch(area, picture);

@@ -12,7 +12,7 @@ from podwire.emulator.net.addr import parse_address
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.agents.calico.node.bird import NodeBird
+    from podwire.agents.bird.wire_speaker import WireSpeaker
 
 _LABELS: Final = dict(
     enumerate(("OPEN", "UPDATE", "NOTIFICATION", "KEEPALIVE", "ROUTE-REFRESH"), 1)
@@ -22,7 +22,7 @@ _LABELS: Final = dict(
 class BgpWatcher:
     """A ``MessageTap`` that feeds a report until its viewer leaves."""
 
-    def __init__(self, report: ProtocolReport, bird: NodeBird) -> None:
+    def __init__(self, report: ProtocolReport, bird: WireSpeaker) -> None:
         self._report, self._bird, report.beliefs = report, bird, self._beliefs
         report.cleanup.callback(bird.update_tap)
         report.listen(bird.watchers, self)
