@@ -255,6 +255,32 @@ def _overlaps(found: Shapes) -> Iterator[str]:
         yield from (f"{label.name!r} covers {each.name!r}" for each in covered)
 
 
+def arrows_of(scene: Tree) -> list[tuple[str, str]]:
+    """Return the keys of the shapes that each arrow of traffic joins; "" for a blank place."""
+    found = shapes_of(scene)
+
+    def key_at(point: Point) -> str:
+        touched = [each for each in found.cards if distance_to(point, _edges(each.box)) < 1]
+        if not touched:
+            # A text such as "+3 pods" stands for what has no card.
+            counters = [each for each in found.texts if each.owner is None]
+            return next((e.name for e in counters if e.box.inset(-24).has(point)), "")
+        card = touched[-1]
+        # The name of a tall card is in its first line; most of the rest is blank.
+        is_tall = card.box.bottom - card.box.top > 80 and card.name.startswith("machine/")
+        is_above_name = point[1] < card.box.top + 1 and point[0] < card.box.left + 90
+        is_beside_name = abs(point[1] - card.box.top - 20) < 9
+        return card.name if not is_tall or is_above_name or is_beside_name else ""
+
+    tracks = [line.points for line in found.lines if {"flow", "track"} <= {*line.name.split()}]
+    return [(key_at(points[0]), key_at(points[-1])) for points in tracks]
+
+
+def _edges(box: Rect) -> list[Point]:
+    left, top, right, bottom = box
+    return [(left, top), (right, top), (right, bottom), (left, bottom), (left, top)]
+
+
 def distance_to(point: Point, line: Sequence[Point]) -> float:
     """Return the distance from a point to the nearest part of a line."""
     distances = []

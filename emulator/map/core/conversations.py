@@ -13,7 +13,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core import objects
+from podwire.emulator.diagnosis.core.families import version_of
+from podwire.emulator.kube.metallb.roster import BUILT_IN_PORT
 from podwire.emulator.map.core.keys import object_key
+from podwire.emulator.map.core.proxies import Proxies
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import format_ip
 
@@ -30,17 +33,18 @@ _PROBE_HANDLERS: Final = ("httpGet", "tcpSocket", "grpc")
 
 
 class FlowId(NamedTuple):
-    """What identifies a flow; these are the first fields of ``Flow``."""
+    """What identifies a flow; ``Flow`` has these fields too."""
 
     client: str
     server: str
     service: str
     protocol: str
     port: int
+    version: int = 4
 
     def without_service(self) -> FlowId:
         """Return the identity of the direct flow between the same client and server."""
-        return FlowId(self.client, self.server, "", self.protocol, self.port)
+        return self._replace(service="")
 
 
 @dataclass(slots=True)
@@ -106,6 +110,7 @@ class _AddressDirectory:
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
+        self._proxies = Proxies(evidence)
         # These are all by address.
         self._machine_names: dict[str, str] = {}
         self._pods: dict[str, Object] = {}
@@ -136,13 +141,9 @@ class _AddressDirectory:
         service = self._service_keys.get(conversation["address"], "")
         if not service and _is_translated(conversation):
             service = self._node_port_services.get((server, port), "")
-        return FlowId(
-            client=self._key_of(conversation["client"]),
-            server=self._key_of(server),
-            service=service,
-            protocol=conversation["protocol"],
-            port=port,
-        )
+        client = self._key_of(conversation["client"])
+        keys = self._proxies.attribute(client, self._key_of(server), service)
+        return FlowId(*keys, conversation["protocol"], port, version_of(server))
 
     def is_routing(self, conversation: Conversation) -> bool:
         """Return whether a conversation is a BGP or BFD session of a routed cluster."""
@@ -154,8 +155,14 @@ class _AddressDirectory:
         )
 
     def is_monitoring(self, conversation: Conversation) -> bool:
-        """Return whether a conversation is a scrape of a node, or a kubelet's probe of a pod."""
+        """Return whether a conversation only checks the health of a node or a pod.
+
+        These are the scrapes of nodes, the load balancer's failure detector, and kubelets' probes.
+        """
         client, address = conversation["client"], conversation["address"]
+        is_between_machines = {client, conversation["server"]} <= self._machine_names.keys()
+        if is_between_machines and conversation["port"] == BUILT_IN_PORT:
+            return True
         is_from_server = self._kind_of(self._machine_names.get(client, "")) == "server"
         if is_from_server and conversation["server"] in self._machine_names:
             return True

@@ -1,4 +1,4 @@
-"""Describes the selected machine, pod, Service, Gateway, link, segment or group in tables.
+"""Describes the selected machine, pod, Service, entrance, link, segment or group in tables.
 
 ``details`` chooses one of the ``_describe_*`` functions by the kind in the selected key.  It adds
 the findings and the traffic of that key to their tables, and leaves out the tables without rows.
@@ -20,8 +20,9 @@ from podwire.emulator.kube.gateway.entrances import published
 from podwire.emulator.kube.gateway.tables import table_of
 from podwire.emulator.kube.gateway.tracing import describe_match
 from podwire.emulator.map.core import actions
-from podwire.emulator.map.core.keys import finding_key
+from podwire.emulator.map.core.keys import INGRESS_CONTROLLER, finding_key, title_of
 from podwire.emulator.map.core.link_facts import device_state, nic_state, properties
+from podwire.emulator.map.core.scene.entrances import Entrance, backend_key, entrances
 from podwire.emulator.map.core.scene.states import is_marked_ready
 from podwire.emulator.map.core.snapshot import root_namespace
 from podwire.emulator.map.core.wording import byte_rate, join_present
@@ -84,6 +85,8 @@ def _describe(snapshot: Snapshot, selected: str, members: Collection[str]) -> _D
         return _describe_service(service, evidence)
     if kind == "gateway" and (gateway := evidence.get(f"Gateway.{GATEWAY_GROUP}", second, first)):
         return _describe_gateway(gateway, evidence)
+    if kind == "ingress" and (entrance := evidence.derived(entrances).get(selected)):
+        return _describe_ingress_controller(entrance, name)
     if kind == "link" and first != second and {first, second} <= topology.by_name.keys():
         return _describe_link(first, second, snapshot)
     if kind == "segment":
@@ -121,10 +124,12 @@ def _traffic(snapshot: Snapshot, selected: str) -> Json:
     for flow in snapshot.flows:
         if selected not in flow.involved_keys:
             continue
-        client = flow.client.rpartition("/")[2]
-        server = flow.server.rpartition("/")[2]
+        client = title_of(flow.client)
+        server = title_of(flow.server)
         if flow.port:
             server = join_host_port(server, flow.port)
+        if len(snapshot.evidence.versions) > 1:
+            server += f" (IPv{flow.version})"
         rows.append((client, server, f"{flow.packets_per_s:g}", f"{flow.drops_per_s:g}"))
     return _table("Traffic", ("From", "To", "Packets/s", "Drops/s"), rows)
 
@@ -330,6 +335,20 @@ def _describe_gateway(gateway: Object, evidence: Evidence) -> _Description:
         _table("Routes", ("Route", "Hosts", "Match", "Backends"), rules),
     ]
     return _Description(f"Gateway {objects.label(gateway)}", tables)
+
+
+def _describe_ingress_controller(entrance: Entrance, namespace: str) -> _Description:
+    addresses = [each for front in entrance.fronts for each in objects.external_addresses(front)]
+    rows = []
+    for route in entrance.routes:
+        service = title_of(backend_key(route))
+        backend = f"{service}:{route.port}" if service else ""
+        rows.append((objects.label(route.ingress), route.host or "*", route.match, backend))
+    tables = [
+        _facts_table({"Namespace": namespace, "Address": ", ".join(addresses)}),
+        _table("Routes", ("Ingress", "Host", "Match", "Backend"), rows),
+    ]
+    return _Description(INGRESS_CONTROLLER, tables)
 
 
 def _rule_rows(parent: Parent) -> list[tuple[str, str, str, str]]:

@@ -12,6 +12,7 @@ from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.scene import draw, layout, legend
+from podwire.emulator.map.core.scene.entrances import entrances_for
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.map.core.symptoms import symptom_details, symptom_events, symptoms_of
 from podwire.emulator.map.core.wording import join_present
@@ -75,7 +76,7 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
         "findings": [_finding(finding) for finding in snapshot.findings[:MAX_FINDINGS]],
         "events": [event._asdict() for event in events],
         "timers": [timer._asdict() for timer in observation.timers],
-        "flows": [flow._asdict() for flow in snapshot.flows if _concerns(flow, view.namespace)],
+        "flows": [flow._asdict() for flow in _flows_of(snapshot, view.namespace)],
         "endpoints": _probe_endpoints(evidence, view.namespace),
         "namespaces": [namespace["metadata"]["name"] for namespace in evidence.all("Namespace")],
         "details": details(snapshot, view.selected, members),
@@ -138,9 +139,14 @@ def _finding(finding: Finding) -> Json:
     }
 
 
-def _concerns(flow: Flow, namespace: str) -> bool:
-    """Return whether a flow involves a pod or Service of a namespace; "" matches all flows."""
-    return not namespace or any(f"/{namespace}/" in involved for involved in flow.involved_keys)
+def _flows_of(snapshot: Snapshot, namespace: str) -> list[Flow]:
+    """Return the flows of a namespace's pods, Services and entrances; for "", all flows."""
+    own_entrances = entrances_for(snapshot.evidence, namespace)
+
+    def is_own(involved: str) -> bool:
+        return not namespace or f"/{namespace}/" in involved or involved in own_entrances
+
+    return [flow for flow in snapshot.flows if any(map(is_own, flow.involved_keys))]
 
 
 def _probe_endpoints(evidence: Evidence, namespace: str) -> Json:

@@ -13,12 +13,22 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding, Subject
 
 
+# The name of what a key ``ingress/NAMESPACE`` stands for.
+INGRESS_CONTROLLER: Final = "Ingress controller"
 _LINK_FINDINGS: Final = (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED, FindingKind.LINK_LOSS)
 
 
 def object_key(kind: str, obj: Object) -> str:
     """Return the key of an object whose ``kind`` is "pod", "service" or "gateway"."""
     return key(kind, obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
+
+
+def title_of(name: str) -> str:
+    """Return the short name for a key in a list of flows, such as "web" or "Gateway edge"."""
+    kind, last = name.partition("/")[0], name.rpartition("/")[2]
+    if kind == "ingress":
+        return INGRESS_CONTROLLER
+    return f"Gateway {last}" if kind == "gateway" else last
 
 
 def link_key(one: str, other: str) -> str:

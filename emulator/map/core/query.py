@@ -12,7 +12,16 @@ if TYPE_CHECKING:
 
 MAX_VALUE_LENGTH: Final = 1024
 # "probe" and "step" are not part of a view; the server of the stream reads them.
-_PARAMETERS: Final = ("layers", "namespace", "selected", "opened", "size", "causes", "probe", "step")
+_PARAMETERS: Final = (
+    "layers",
+    "namespace",
+    "selected",
+    "opened",
+    "size",
+    "causes",
+    "probe",
+    "step",
+)
 
 
 def parse_view(query: Mapping[str, Sequence[str]]) -> View:

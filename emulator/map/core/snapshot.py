@@ -29,7 +29,8 @@ def key(kind: str, name: str, namespace: str = "") -> str:
     """Return the identifier of something on the map.
 
     Examples are ``machine/node-1``, ``pod/default/w1``, ``service/default/web``,
-    ``link/node-0/node-1`` (with sorted names), ``segment/NAME`` and ``group/NAME``.
+    ``gateway/default/edge``, ``ingress/NAMESPACE``, ``link/node-0/node-1`` (with sorted names),
+    ``segment/NAME`` and ``group/NAME``.
     """
     return "/".join(filter(None, (kind, namespace, name)))
 
@@ -54,6 +55,8 @@ class Flow(NamedTuple):
     is_unanswered: bool = False
     # Whether it is unanswered because the server resets its connection attempts.
     is_refused: bool = False
+    # The IP version.
+    version: int = 4
 
     @property
     def involved_keys(self) -> tuple[str, str, str]:

@@ -176,7 +176,7 @@ class Traffic:
         wait = self._waits.get(flow_id)
         waited_s = wait.last_request_at - wait.first_request_at if wait else 0.0
         return Flow(
-            *flow_id,
+            **flow_id._asdict(),
             packets_per_s=_rounded(rates.packets_per_s),
             bytes_per_s=_rounded(rates.bytes_per_s),
             drops_per_s=_rounded(rates.drops_per_s),

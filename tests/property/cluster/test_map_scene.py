@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import itertools
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -14,13 +15,13 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup, svg_file
-from podwire.emulator.map.core.scene.typography import fit_pod, width_of, workload_of
+from podwire.emulator.map.core.scene.typography import fit_address, fit_pod, width_of, workload_of
 from podwire.emulator.map.core.snapshot import LAYERS, Flow, Size, Snapshot, View, key
 from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
 from tests.support.effort import examples
-from tests.support.map_geometry import problems
+from tests.support.map_geometry import arrows_of, problems
 from tests.support.map_sizes import sizes
 
 if TYPE_CHECKING:
@@ -314,3 +315,31 @@ def test_a_smaller_area_gets_its_own_legible_layout(
     # Up to four nodes fit every pane of the lesson page on a laptop.
     must_fit = nodes <= 4 and size.width >= 648 and size.height >= 372
     assert problems(scene, area=size, may_scroll=not must_fit) == []
+
+
+@settings(max_examples=examples(20))
+@given(st.integers(2, 5), st.integers(0, 30), sizes())
+def test_an_arrow_ends_on_a_shape_or_at_a_name(nodes: int, pods: int, size: Size) -> None:
+    snapshot = cluster(nodes, pods, services=2)
+    between_nodes = Flow("machine/node-0", f"machine/node-{nodes - 1}", "", "tcp", 22, 99, 99, 1)
+    scene = draw(replace(snapshot, flows=(between_nodes, *snapshot.flows)), replace(ALL, size=size))
+    arrows = arrows_of(scene.to_json())
+    assert (between_nodes.client, between_nodes.server) in arrows
+    assert [ends for ends in arrows if "" in ends] == []
+
+
+@example(ipaddress.IPv6Address("fd00:10:244:86:4f54:4083:4277:ec80"), "/122", 150)
+@example(ipaddress.IPv6Address("fd00:172:17::4:201"), "", 100)
+@given(st.ip_addresses(network="fc00::/7"), st.sampled_from(["", "/64"]), st.integers(20, 300))
+def test_a_short_ipv6_address_keeps_its_prefix_and_its_end(
+    address: ipaddress.IPv6Address, length: str, width: int
+) -> None:
+    whole = f"{address}{length}"
+    short = fit_address(whole, width)
+    assert width_of(short) <= width
+    assert short or width < 150 or whole.split(":")[1] == ""
+    if short not in ("", whole):
+        prefix, end = short.split("…")
+        assert whole.startswith(f"{prefix}:")
+        assert ":" in prefix
+        assert whole.endswith(f":{end}")

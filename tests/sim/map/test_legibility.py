@@ -7,9 +7,12 @@ from dataclasses import replace
 
 import pytest
 
+from podwire.emulator.map.core.frame import Observation, frame_of
+from podwire.emulator.map.core.snapshot import FULL_SIZE
 from podwire.emulator.net.topology import Address
 from tests.support.map_geometry import problems, shapes_of
-from tests.support.map_scenarios import NETWORKS, Scenario, scenarios
+from tests.support.map_scenarios import NETWORKS, VIEW, Scenario, scenarios
+from tests.support.map_sizes import LESSON_PANES
 
 pytestmark = pytest.mark.slow
 SMALL = (*(f"{each}-3" for each in NETWORKS), "racks-4", "dual-3")
@@ -117,3 +120,15 @@ def test_a_selection_dims_nothing_during_a_probe() -> None:
     for state, is_dimmed in (("traffic", True), ("probe", False)):
         scene = states[state].frame(selected="pod/default/redis-0")["scene"]
         assert ("machine node good dim" in str(scene)) == is_dimmed
+
+
+@pytest.mark.parametrize("name", ["dual-3", pytest.param("dual-8", marks=pytest.mark.thorough)])
+def test_every_ipv6_address_starts_with_its_prefix(name: str) -> None:
+    snapshot = states_of(name)["traffic"].snapshot
+    for size in (FULL_SIZE, *LESSON_PANES):
+        scene = frame_of(Observation("podwire", snapshot), replace(VIEW, size=size))["scene"]
+        texts = [each for each in shapes_of(scene).texts if each.owner and ":" in each.name]
+        on_cards = [e.name for e in texts if e.owner and e.owner.name.startswith(("pod", "mach"))]
+        assert on_cards
+        assert [each for each in on_cards if not each.startswith(("fd00:", "pods fd00:"))] == []
+        assert problems(scene, area=size, may_scroll=size != FULL_SIZE) == []

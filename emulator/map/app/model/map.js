@@ -18,6 +18,7 @@
  * @property {number} drops_per_s
  * @property {boolean} [is_unanswered] Requests get no reply, although no node reports a drop.
  * @property {boolean} [is_refused] The server resets the connection attempts.
+ * @property {number} [version] The IP version.
  *
  * @typedef {object} Frame One line of the stream `podwire/map`.
  * @property {string} heading
@@ -106,6 +107,12 @@ export const findingCount = (frame) => frame.findings.length + (frame.hidden_fin
 
 /** Returns the name in a key: `web` for `service/default/web`. */
 export const nameOf = (key) => key.slice(key.lastIndexOf("/") + 1);
+
+/** Returns the name for a key in a list of flows, such as `web` or `Gateway edge`. */
+export function titleOf(key) {
+  if (key.startsWith("ingress/")) return "Ingress controller";
+  return key.startsWith("gateway/") ? `Gateway ${nameOf(key)}` : nameOf(key);
+}
 
 /** Whether a key is a machine's. */
 export const isMachine = (key) => key.startsWith("machine/");

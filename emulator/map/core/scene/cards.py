@@ -143,7 +143,7 @@ def _service(service: Service, box: Box) -> Element:
     style = "service"
     if service.is_system:
         style += " system"
-    if service.kind == "Gateway":
+    if service.kind != "Service":
         style += " gateway"
     return selectable(
         path(_hexagon(box), "body"),

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.diagnosis.core.objects import machine_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.map.core.keys import object_key
+from podwire.emulator.map.core.scene.entrances import entrances, entrances_for
 from podwire.emulator.map.core.scene.services import (
     endpoints_by_service,
     summarize_gateway,
+    summarize_ingress_controller,
     summarize_service,
 )
 from podwire.emulator.map.core.scene.states import STATES, link_faults, machine_states, pod_state
@@ -49,7 +51,7 @@ class Inventory:
     # By the name of the machine.
     states: Mapping[str, State]
     pods_on: Mapping[str, list[Pod]]
-    # By key; the Services include the Gateways.
+    # By key; the Services include the Gateways and the Ingress controllers.
     pods: Mapping[str, Pod]
     services: Mapping[str, Service]
     link_faults: list[FaultBetween]
@@ -84,14 +86,25 @@ def per_ip_version(evidence: Evidence) -> list[Evidence]:
     return result
 
 
-def _visible_objects(kind: str, snapshot: Snapshot, view: View) -> dict[str, list[Object]]:
-    """Return the objects that a view shows, by key, each with one copy for each IP version."""
-    # These are shown even if they are in another namespace.
+def _wanted_keys(snapshot: Snapshot, view: View) -> set[str]:
+    """Return the keys that a view shows even if they are in another namespace."""
     wanted = {*view.pinned, view.selected}
+    own_entrances = entrances_for(snapshot.evidence, view.namespace)
+    wanted.update(own_entrances)
     own_pods = key("pod", view.namespace) + "/"
     for flow in snapshot.flows:
         if flow.has_failed and flow.client.startswith(own_pods):
             wanted.update(flow.involved_keys)
+        elif flow.client in own_entrances or (
+            flow.client.startswith(own_pods) and flow.server.startswith(("gateway/", "ingress/"))
+        ):
+            wanted.add(flow.server)
+    return wanted
+
+
+def _visible_objects(kind: str, snapshot: Snapshot, view: View) -> dict[str, list[Object]]:
+    """Return the objects that a view shows, by key, each with one copy for each IP version."""
+    wanted = _wanted_keys(snapshot, view)
     visible: dict[str, list[Object]] = {}
     for evidence in per_ip_version(snapshot.evidence):
         for obj in evidence.all(_OBJECT_KINDS[kind]):
@@ -152,4 +165,8 @@ def _services(snapshot: Snapshot, view: View) -> list[Service]:
         services.append(summarize_service(service_key, per_version, endpoints.get(service_key, {})))
     for gateway_key, per_version in _visible_objects("gateway", snapshot, view).items():
         services.append(summarize_gateway(gateway_key, per_version[0], evidence))
+    wanted = _wanted_keys(snapshot, view)
+    for entrance in evidence.derived(entrances).values():
+        if entrance.key in wanted and entrance.key.startswith("ingress/"):
+            services.append(summarize_ingress_controller(entrance, endpoints))
     return sorted(services, key=lambda service: (service.is_system, service.key))

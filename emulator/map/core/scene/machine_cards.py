@@ -65,6 +65,8 @@ _ADDRESS_Y: Final = 39
 _STATUS_Y: Final = 13
 _STATUS_GLYPH_X: Final = 12
 _STATUS_TEXT_X: Final = 21
+# The width of a line of addresses that its texts cannot use.
+_LINE_PADDING: Final = 22
 # Beside a subnet, an address keeps at least this width, and this gap.
 _MIN_ADDRESS_WIDTH: Final = 92
 _SUBNET_GAP: Final = 8
@@ -103,7 +105,7 @@ def machine_card(machine: Machine, evidence: Evidence, layout: Layout) -> Elemen
     if box.h < _TWO_LINES_HEIGHT:
         content = list(_one_line(machine.name, note, state, box, pod_count=len(pods)))
     elif box.w >= MEDIUM_CARD_WIDTH and box.h >= layout.header_height + _POD_COUNT_HEIGHT:
-        content = list(_header(machine.name, addresses, state, box))
+        content = list(_header(machine.name, _header_lines(addresses, layout), state, box))
         content += _unnamed_pods(pods, layout, box)
         content += _parts(card, pods, layout, has_veths=_has_veths(machine.name, evidence))
     else:
@@ -120,6 +122,25 @@ def machine_card(machine: Machine, evidence: Evidence, layout: Layout) -> Elemen
         style=style,
         data_state=state.name,
     )
+
+
+def needs_subnet_line(machine: Machine, evidence: Evidence, box: Box) -> bool:
+    """Return whether a machine's IPv6 subnets are too wide to stand beside its address."""
+    if 6 not in evidence.versions:
+        return False
+    address, subnets = _addresses(machine.name, evidence.of_version(6))
+    return width_of(address + subnets) + _SUBNET_GAP > box.w - _LINE_PADDING
+
+
+def _header_lines(addresses: Sequence[_Addresses], layout: Layout) -> list[_Addresses]:
+    """Return what each line below a card's name shows."""
+    lines = []
+    for of_version in addresses:
+        if layout.has_subnet_line and ":" in of_version.subnets:
+            lines += of_version._replace(subnets=""), of_version._replace(address="")
+        else:
+            lines.append(of_version)
+    return lines
 
 
 def _note(machine: Machine, address: str) -> str:
@@ -228,7 +249,7 @@ def _header(
     yield glyph(state.tone, box.right - state_width + 5, state_y)
     yield text(state.word, box.right - 10, state_y, style=f"end {state.tone}")
     for line, of_version in enumerate(addresses):
-        room = box.w - 22
+        room = box.w - _LINE_PADDING
         if line == 0 and not is_state_beside_name:
             room -= state_width
         yield from _address_line(of_version, box, box.y + _ADDRESS_Y + line * LINE_HEIGHT, room)
@@ -240,14 +261,16 @@ def _address_line(addresses: _Addresses, box: Box, y: float, room: float) -> Ite
     beside_subnets = room - width_of(addresses.subnets) - _SUBNET_GAP
     address_width = max(beside_subnets, room / 2, min(room, _MIN_ADDRESS_WIDTH))
     address = fit_address(addresses.address, address_width)
-    yield text(address, box.x + 12, y, style="faint")
+    if address:
+        yield text(address, box.x + 12, y, style="faint")
+        room -= width_of(address) + _SUBNET_GAP
     if addresses.subnets:
-        label = subnets_label(addresses.subnets, room - width_of(address) - _SUBNET_GAP)
+        label = subnets_label(addresses.subnets, room)
         yield text(label, box.right - 10, y, style="end faint")
 
 
 def subnets_label(subnets: str, room: float) -> str:
-    """Label a node's subnets; one that is too wide loses the groups that nodes have in common."""
+    """Label a node's subnets; one that is too wide is shortened."""
     if width_of(f"pods {subnets}") <= room:
         return f"pods {subnets}"
     if room < _MIN_SUBNET_WIDTH:

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 # The place in an overlay where the picture's labels are repeated, above the overlay's lines.
 LABELS: Final = element("g", class_="labels", aria_hidden="true")
 _LABEL_STYLES: Final = frozenset(("pill", "mark", "broken"))
+# Selecting one of these dims what is not connected to it.
+_DIMMING_KINDS: Final = ("machine", "pod", "service", "gateway", "ingress")
 # A selection never dims elements with these styles.
 _ALWAYS_BRIGHT: Final = frozenset(("segment", "link", "bad"))
 
@@ -176,7 +178,7 @@ def _chosen_keys(places: Layout, selected: str) -> set[str]:
     kind, _, name = selected.partition("/")
     if kind == "link":
         return {key("machine", end) for end in name.split("/")}
-    if kind not in ("machine", "pod", "service", "gateway") or not places.shown(selected):
+    if kind not in _DIMMING_KINDS or not places.shown(selected):
         return set()
     chosen = {selected}
     if kind == "machine":

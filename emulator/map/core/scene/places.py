@@ -79,8 +79,13 @@ _SERVER_PORT_GAP: Final = 30
 # A routed line keeps this distance from the border of the picture.
 _BORDER_GAP: Final = 4
 _ALL_SIDES: Final = "lrtb"
+# In place of sides: a line ends beside the name of a tall card, and not on a blank part of it.
+AT_NAME: Final = "name"
+# The corner of a tall card that has its name, whose middle is that of the name's line.
+_NAME_WIDTH: Final = 90
+_NAME_HEIGHT: Final = 40
 # The sides on which lines may leave the boxes above the machines, by the kind in their keys.
-_SIDES_BY_KIND: Final = {"service": "b", "gateway": "b", "pod": "tb"}
+_SIDES_BY_KIND: Final = {"service": "b", "gateway": "b", "ingress": "b", "pod": "tb"}
 # The greatest width of a box in ``place_centered``, and the least gap beside it.
 _MAX_CENTERED_WIDTH: Final = 290
 _MIN_CENTERED_GAP: Final = 8
@@ -151,6 +156,8 @@ class Layout:
     parts: dict[str, dict[str, Part]] = field(default_factory=dict)
     # The keys of the pods that are named on their machines' cards.
     inside: set[str] = field(default_factory=set)
+    # Whether the IPv6 subnet has its own line in a header, because it is too wide to share one.
+    has_subnet_line: bool = False
     # What lines must not cross.  This and ``space`` are set when all boxes have their places.
     obstacles: tuple[Box, ...] = ()
     space: Space = field(default_factory=lambda: Space(Box(0, 0, *FULL_SIZE)))
@@ -192,9 +199,8 @@ class Layout:
     @property
     def header_height(self) -> float:
         """The height of the name and the addresses on a large card."""
-        if self.inventory.is_dual_stack:
-            return _HEADER_HEIGHT + LINE_HEIGHT
-        return _HEADER_HEIGHT
+        further_lines = self.inventory.is_dual_stack + self.has_subnet_line
+        return _HEADER_HEIGHT + further_lines * LINE_HEIGHT
 
     @property
     def least_full_card_height(self) -> float:
@@ -254,7 +260,7 @@ class Layout:
         """Lay a new line between two keys, and return its corners; none if there is no path.
 
         The line passes no card, and later lines avoid it.  It leaves machines' cards on the
-        preferred ``sides`` if it can; see ``routing.ports`` for the letters.
+        preferred ``sides`` if it can; see ``routing.ports`` for the letters, and ``AT_NAME``.
         """
         area = self.space.area.grown(-_BORDER_GAP)
         starts, ends = self._ports_of(one, sides), self._ports_of(other, sides)
@@ -269,7 +275,14 @@ class Layout:
         if name in self.inside:
             return ports(box, card=self.boxes[self.homes[name]], sides="lr")
         kind = name.partition("/")[0]
-        return ports(box, card=box, sides=_SIDES_BY_KIND.get(kind, sides))
+        sides = _SIDES_BY_KIND.get(kind, sides)
+        if sides != AT_NAME:
+            return ports(box, card=box, sides=sides)
+        if box.h < self.least_full_card_height:
+            return ports(box, card=box, sides=_ALL_SIDES)
+        first_line = box._replace(h=_NAME_HEIGHT)
+        above_name = ports(first_line._replace(w=min(box.w, _NAME_WIDTH)), card=box, sides="t")
+        return above_name + ports(first_line, card=box, sides="lr")
 
     def shown(self, name: str) -> str:
         """Return the key that is drawn for a key: itself, or the one that counts it, or ""."""

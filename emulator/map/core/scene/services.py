@@ -1,4 +1,4 @@
-"""Summarizes Services and Gateways, which the picture draws in the same kind of box."""
+"""Summarizes Services, Gateways and Ingress controllers, which all have the same shape."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.gateway.entrances import proxies_of, published
 from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
 from podwire.emulator.kube.gateway.tables import backends_of, mirror_backends_of, table_of
-from podwire.emulator.map.core.keys import object_key
+from podwire.emulator.map.core.keys import INGRESS_CONTROLLER, object_key
+from podwire.emulator.map.core.scene.entrances import Entrance, backend_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
 
@@ -26,7 +27,7 @@ MAX_ROUTE_LINES: Final = 2
 
 
 class Service(NamedTuple):
-    """A Service or a Gateway."""
+    """A Service, a Gateway or an Ingress controller."""
 
     key: str
     name: str
@@ -122,6 +123,34 @@ def summarize_gateway(gateway_key: str, gateway: Object, evidence: Evidence) -> 
     )
 
 
+def summarize_ingress_controller(
+    entrance: Entrance, endpoints: Mapping[str, Mapping[str, bool]]
+) -> Service:
+    """Summarize an Ingress controller; ``endpoints`` are those of ``endpoints_by_service``."""
+    # The other Service in front of a controller is that of its admission webhook.
+    front = max(entrance.fronts, key=lambda service: bool(external_addresses(service)))
+    address = _cluster_address(front)
+    if external := external_addresses(front):
+        ports = _port_list(port["port"] for port in front["spec"].get("ports") or ())
+        address = join_host_port(external[0], ports)
+    backends_by_ingress: dict[str, dict[str, None]] = {}
+    for route in entrance.routes:
+        backend = backend_key(route).rpartition("/")[2] or "no backend"
+        backends_by_ingress.setdefault(label(route.ingress), {})[backend] = None
+    lines = [f"{name} → {', '.join(backends)}" for name, backends in backends_by_ingress.items()]
+    connected = dict(endpoints.get(object_key("service", front), {}))
+    for service in sorted(entrance.backends):
+        connected[service] = any(endpoints.get(service, {}).values())
+    return Service(
+        key=entrance.key,
+        name=INGRESS_CONTROLLER,
+        addresses=(address, *_first_lines(lines)),
+        endpoints=connected,
+        is_system=False,
+        kind=INGRESS_CONTROLLER,
+    )
+
+
 def _route_lines(routing: Table) -> list[str]:
     """Return a line such as "shop → web, api" for the first routes, and a count of the others."""
     backends_by_route: dict[str, list[str]] = {}
@@ -140,6 +169,10 @@ def _route_lines(routing: Table) -> list[str]:
         if not target:
             target = "no backend" if name in accepted else "not accepted"
         lines.append(f"{name} → {target}")
+    return _first_lines(lines)
+
+
+def _first_lines(lines: list[str]) -> list[str]:
     if len(lines) <= MAX_ROUTE_LINES:
         return lines
     shown = lines[: MAX_ROUTE_LINES - 1]

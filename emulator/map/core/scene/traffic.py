@@ -2,7 +2,8 @@
 
 An arrow joins two boxes, and stands for all flows between them.  A flow through a Service is part
 of two arrows, one from the client to the Service and one from there to the server.  A Service's
-endpoint that has no arrow gets a thin line instead.
+endpoint that has no arrow gets a thin line instead.  A request through a Gateway or an Ingress
+controller is two flows, which meet at its shape.
 
 ``chosen`` is the set of keys that the selection includes.  If it has any, other lines are dimmed.
 """
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import rounded
+from podwire.emulator.map.core.scene.places import AT_NAME
 from podwire.emulator.map.core.scene.shapes import arrowhead, path
 from podwire.emulator.map.core.scene.space import Drawing, spots_on
 from podwire.emulator.map.core.snapshot import key
@@ -67,7 +69,7 @@ def lay_arrows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> list
     arrows = []
     # The order of laying must not depend on the rates, or the arrows would keep changing places.
     for start, end in sorted(most_important):
-        if corners := layout.connect(start, end):
+        if corners := layout.connect(start, end, AT_NAME):
             arrows.append(Arrow(start, end, by_ends[start, end], corners))
     return arrows
 
@@ -162,7 +164,7 @@ def endpoints(layout: Layout, chosen: set[str], arrows: Sequence[Arrow]) -> Iter
         is_wanted = line.is_chosen or (has_room_for_all and is_named)
         if not is_wanted or (line.start, line.end) in with_arrow:
             continue
-        corners = layout.connect(line.start, line.end)
+        corners = layout.connect(line.start, line.end, AT_NAME)
         if not corners:
             continue
         style = "endpoint"

@@ -39,6 +39,8 @@ _MAX_CHARACTERS_PER_EM: Final = 3
 _MIN_CHARACTER_WIDTH: Final = NORMAL_SIZE / _MAX_CHARACTERS_PER_EM
 # What controllers append to a workload's name: a template's hash, and a random suffix.
 _GENERATED: Final = re.compile(r"(-[b-df-hj-np-tv-xz0-9]{6,10})?-[b-df-hj-np-tv-xz2-9]{5}$")
+# The groups at the start of an IPv6 address that are never left out.
+_MIN_PREFIX_GROUPS: Final = 2
 # The shares of the width that the part after a gap may take, in the order of preference.
 _TAIL_SHARES: Final = (0.6, 0.8)
 
@@ -71,14 +73,30 @@ def fit(text: str, width: float, size: float = NORMAL_SIZE, *, bold: bool = Fals
 
 
 def fit_address(address: str, width: float) -> str:
-    """Shorten an address or a prefix by its first groups, which a cluster's have in common."""
-    if width_of(address) <= width:
-        return address
-    for separator in re.finditer(r"\w[.:](?=\w)", address):
-        short = f"…{address[separator.end() :]}"
+    """Shorten an address or a prefix, or return "" if too little of it would remain."""
+    shorter = _without_middle_groups if ":" in address else _without_first_octets
+    for short in (address, *shorter(address)):
         if width_of(short) <= width:
             return short
     return ""
+
+
+def _without_first_octets(address: str) -> Iterator[str]:
+    """Yield the ends of an IPv4 address, because a cluster's have their start in common."""
+    for separator in re.finditer(r"\w\.(?=\w)", address):
+        yield f"…{address[separator.end() :]}"
+
+
+def _without_middle_groups(address: str) -> Iterator[str]:
+    """Yield an IPv6 address with ever fewer groups; its prefix and its last group always stay.
+
+    The prefix tells a pod's address from a node's or a Service's, and the end tells pods apart.
+    """
+    groups = address.split(":")
+    for end in range(len(groups) - 2, _MIN_PREFIX_GROUPS - 1, -1):
+        # An empty group is the "::" of the address, which must not stand beside the gap.
+        if groups[end - 1]:
+            yield f"{':'.join(groups[:end])}…{groups[-1]}"
 
 
 def workload_of(pod: str) -> str:

@@ -16,6 +16,7 @@ from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.keys import finding_key
 from podwire.emulator.map.core.scene.geometry import Box
 from podwire.emulator.map.core.scene.inventory import Pod
+from podwire.emulator.map.core.scene.machine_cards import needs_subnet_line
 from podwire.emulator.map.core.scene.places import (
     LEFT,
     LINE_HEIGHT,
@@ -38,6 +39,7 @@ from podwire.emulator.map.core.snapshot import key, root_namespace
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.map.core.scene.places import Layout
     from podwire.emulator.map.core.snapshot import Snapshot, View
@@ -89,6 +91,8 @@ def place_workloads(
     layout: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
 ) -> None:
     """Place the parts of the ``hosts``, the pods and the Services, and record the free space."""
+    if layout.is_detailed:
+        _add_subnet_line(layout, snapshot.evidence, hosts)
     if layout.is_detailed and _has_room_for_parts(layout):
         for machine in hosts:
             node = snapshot.evidence.nodes.get(machine.name)
@@ -99,6 +103,16 @@ def place_workloads(
     _place_strip(layout, snapshot, view)
     _place_services(layout, snapshot, wanted)
     _record_space(layout)
+
+
+def _add_subnet_line(layout: Layout, evidence: Evidence, hosts: Sequence[Machine]) -> None:
+    """Give IPv6 subnets their own line if they need one, unless that hides the first pod."""
+    row = layout.lanes[0]
+    if row.bottom - row.top < layout.least_full_card_height + 2 * LINE_HEIGHT:
+        return
+    for host in hosts:
+        if needs_subnet_line(host, evidence, layout.boxes[key("machine", host.name)]):
+            layout.has_subnet_line = True
 
 
 def _has_room_for_parts(layout: Layout) -> bool:
@@ -328,7 +342,7 @@ def _services_to_show(
         shown.insert(0, shown.pop(-2))
 
     faulty = set(map(finding_key, snapshot.findings))
-    with_traffic = {flow.service for flow in snapshot.flows}
+    with_traffic = {involved for flow in snapshot.flows for involved in flow.involved_keys}
     ranked = sorted(
         services, key=lambda service: (service.key not in faulty, service.key not in with_traffic)
     )

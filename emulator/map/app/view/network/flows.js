@@ -1,6 +1,6 @@
 // The Flows tab: who talks to whom, with rates and drops.
 
-import { hidesCauses, nameOf, rate } from "../../model/map.js";
+import { hidesCauses, nameOf, rate, titleOf } from "../../model/map.js";
 import { tree } from "../patch.js";
 import { causesCover, nothing, subject } from "./parts.js";
 
@@ -15,12 +15,25 @@ function dropsOf({ drops_per_s, is_unanswered, is_refused }) {
 }
 
 /**
+ * Returns a flow's kind, such as `TCP 80 over IPv6 via web`; a cluster with only IPv4 omits that.
+ *
+ * @param {import("../../model/map.js").Flow} flow
+ * @param {number[]} versions The IP versions of the cluster.
+ */
+function kindOf({ protocol, port, service, version }, versions) {
+  const family = versions.includes(6) && version && `over IPv${version}`;
+  const words = [protocol.toUpperCase(), port, family, service && `via ${nameOf(service)}`];
+  return words.filter(Boolean).join(" ");
+}
+
+/**
  * @param {import("../../model/map.js").Flow[]} flows
+ * @param {number[]} versions The IP versions of the cluster.
  * @param {import("./parts.js").Controls} controls
  */
-export function flowTable(flows, controls) {
-  const end = (key) => subject(controls, key, nameOf(key));
-  const identity = (flow) => [flow.client, flow.service, flow.server, flow.protocol, flow.port];
+export function flowTable(flows, versions, controls) {
+  const end = (key) => subject(controls, key, titleOf(key));
+  const identity = (flow) => [flow.client, flow.service, flow.server, kindOf(flow, versions)];
   // Sorted by name, because rows that are sorted by rate would keep changing places.
   const rows = flows
     .map((flow) => ({ ...flow, key: identity(flow).join(" ") }))
@@ -35,13 +48,7 @@ export function flowTable(flows, controls) {
         end(flow.client),
         " → ",
         end(flow.server || flow.service),
-        tree(
-          "span",
-          { class: "line soft" },
-          [flow.protocol.toUpperCase(), flow.port, flow.service && `via ${nameOf(flow.service)}`]
-            .filter(Boolean)
-            .join(" "),
-        ),
+        tree("span", { class: "line soft" }, kindOf(flow, versions)),
       ),
       tree(
         "td",
@@ -82,7 +89,7 @@ export function flowsTab(frame, controls, onlyDrops, onFilter) {
       "Only flows with drops",
     ),
     shown.length
-      ? flowTable(shown, controls)
+      ? flowTable(shown, frame.versions, controls)
       : nothing(onlyDrops ? "No flow has drops." : "No recent traffic."),
     hidesCauses(frame) && causesCover("Flows with drops between machines are hidden.", controls),
   ];

@@ -84,7 +84,8 @@ export function statusTab(frame, controls, now) {
     ),
     timers.length > 0 && section("Running timers", list("timers", timers.map(timer))),
     faults.length > 0 && section("Active faults", list("faults", faults.map(fault))),
-    dropping.length > 0 && section("Flows with drops", flowTable(dropping, controls)),
+    dropping.length > 0 &&
+      section("Flows with drops", flowTable(dropping, frame.versions, controls)),
     section(
       "Events",
       events.length
