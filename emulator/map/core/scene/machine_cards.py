@@ -134,7 +134,7 @@ def needs_subnet_line(machine: Machine, evidence: Evidence, box: Box) -> bool:
 
 def _header_lines(addresses: Sequence[_Addresses], layout: Layout) -> list[_Addresses]:
     """Return what each line below a card's name shows."""
-    lines = []
+    lines: list[_Addresses] = []
     for of_version in addresses:
         if layout.has_subnet_line and ":" in of_version.subnets:
             lines += of_version._replace(subnets=""), of_version._replace(address="")

@@ -75,7 +75,7 @@ function tagOf(drawing, name, withNote) {
   );
   if (withNote && !observer && note?.label && time - note.at < NOTE_SHOWN_S)
     return [{ name, tone: note.tone ?? "neutral", texts: [note.label], word: note.label }];
-  if (timer?.node === name) return [ownTimerTag(timer, time)];
+  if (timer && timer.node === name) return [ownTimerTag(timer, time)];
   if (timer && tone !== "bad") {
     const left = timeLeft(timer.until, time);
     const words = tone === "good" ? [timer.label ?? ""] : texts;

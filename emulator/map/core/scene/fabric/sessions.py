@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.map.core.scene.control import SessionEnd
     from podwire.emulator.map.core.scene.fabric.places import FabricLayout
+    from podwire.emulator.map.core.scene.geometry import Point
 
 # A session runs this far to the left of its link, as seen from its upper end.
 _LINK_DISTANCE: Final = 5
@@ -76,7 +77,7 @@ def _summary_label(summary: str, layout: FabricLayout) -> Element | None:
     inset = width_of(summary) / 2 + _SUMMARY_INSET
     lowest_y = layout.lanes[0].wire - _SUMMARY_RISE
     strip_y = layout.strip_end - STRIP_HEIGHT / 2
-    spots = []
+    spots: list[Point] = []
     for y in (lowest_y, lowest_y - _SUMMARY_PITCH, strip_y, strip_y - _SUMMARY_PITCH):
         spots += (inset, y), (layout.width - inset, y)
     space = layout.space
