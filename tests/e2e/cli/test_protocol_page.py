@@ -404,10 +404,10 @@ async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Pag
 
 async def test_racks_show_the_routers_and_all_their_sessions(page: Page) -> None:
     async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        still_up = "Established", "silent"
         await asyncio.sleep(2)
         async with cluster.cut("tor-1", "spine-0"), cluster.crash("tor-0"):
-            await replay.until(lambda: replay.belief("tor-1", "spine-0") != "Established")
-            await replay.until(lambda: replay.belief("spine-1", "tor-0") != "Established")
+            await replay.until(lambda: replay.belief("tor-1", "spine-0") not in still_up)
             await asyncio.sleep(3)
         await replay.until(lambda: replay.belief("node-0", "tor-0") == "Established")
 

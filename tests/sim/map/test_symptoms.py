@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 HIDDEN = replace(VIEW, hides_causes=True)
+TRAFFIC_S = 3
 # For each lesson, texts that give its answer away, and that the map has while it shows causes.
 ANSWERS = {
     "overlay": ["HARDENING", "blocked"],
@@ -80,7 +81,10 @@ async def observed_lesson(name: str) -> Observation:
             live = LiveMap(api, machines.status, machines.transport, clock=now)
             async with contextlib.aclosing(live), contextlib.aclosing(live.frames(VIEW)) as frames:
                 await anext(frames)
-                await exercise.check()
+                # The checks' first requests give the map its flows.
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(TRAFFIC_S):
+                        await exercise.check()
                 return Observation(name, await live.snapshot())
     finally:
         await machines.stop()
