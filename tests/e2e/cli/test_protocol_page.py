@@ -424,7 +424,7 @@ async def test_racks_show_the_routers_and_all_their_sessions(page: Page) -> None
     await page.shows("7 of 7 sessions up")
     await seek(page, faults(replay)[-1] - 1)
     assert ["spine-0", "tor-1"] in await hops(page, ".sessions .bad")
-    assert await values(page, ".member[data-status=down]", "dataset.key") == ["machine/tor-0"]
+    assert await values(page, ".ring-area [data-status=down]", "dataset.key") == ["machine/tor-0"]
     assert await violations_throughout(page, 3) == []
 
 

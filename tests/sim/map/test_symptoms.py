@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 HIDDEN = replace(VIEW, hides_causes=True)
+FINDING_S = 60
 TRAFFIC_S = 3
 # For each lesson, texts that give its answer away, and that the map has while it shows causes.
 ANSWERS = {
@@ -80,7 +81,9 @@ async def observed_lesson(name: str) -> Observation:
             await exercise.prepare()
             live = LiveMap(api, machines.status, machines.transport, clock=now)
             async with contextlib.aclosing(live), contextlib.aclosing(live.frames(VIEW)) as frames:
-                await anext(frames)
+                async with asyncio.timeout(FINDING_S):
+                    while not (await anext(frames))["findings"]:
+                        pass
                 # The checks' first requests give the map its flows.
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(TRAFFIC_S):
