@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
 
 # What the lesson page leaves for the picture at 1280 x 720, with its panel closed and open.
-LESSON_PANES: Final = (Size(664, 524), Size(664, 372))
+LESSON_PANES: Final = (Size(664, 524), Size(664, 368))
 
 
 def sizes() -> st.SearchStrategy[Size]:

@@ -306,14 +306,14 @@ def test_reflectors_and_different_as_numbers_are_labelled() -> None:
 
 
 @settings(max_examples=examples(20))
-@example(3, 6, 3, Size(664, 372))
+@example(3, 6, 3, Size(664, 368))
 @given(st.integers(1, 12), st.integers(0, 20), st.integers(0, 8), sizes())
 def test_a_smaller_area_gets_its_own_legible_layout(
     nodes: int, pods: int, services: int, size: Size
 ) -> None:
     scene = draw(cluster(nodes, pods, services), replace(ALL, size=size)).to_json()
     # Up to four nodes fit every pane of the lesson page on a laptop.
-    must_fit = nodes <= 4 and size.width >= 648 and size.height >= 372
+    must_fit = nodes <= 4 and size.width >= 648 and size.height >= 368
     assert problems(scene, area=size, may_scroll=not must_fit) == []
 
 

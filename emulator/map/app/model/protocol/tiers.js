@@ -1,4 +1,4 @@
-// Places the machines of a routed cluster in rows: the nodes on top, and each tier of routers below.
+// Places the machines of a routed cluster in rows: the nodes, and below them each tier of routers.
 
 import { Ring } from "./geometry.js";
 

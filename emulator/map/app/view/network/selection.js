@@ -58,6 +58,6 @@ export function detailsTab(frame, controls) {
     isMachine(key) &&
       tree("p", { class: "soft hint" }, "Shift+click another machine to select the link to it."),
     ...tables.map(tableOf),
-    hidesCauses(frame) && causesCover("Settings, devices, routes and actions are hidden.", controls),
+    hidesCauses(frame) && causesCover("Settings, devices and actions are hidden.", controls),
   ];
 }

@@ -243,6 +243,7 @@ export function eventsTab(history, time, observer, onSeek) {
   const state = history.stateAt(time);
   const [truths, facts] = [truthsOf(state), factsOf(state, observer, time)];
   const omitted = state.ring?.omitted ?? 0;
+  const shape = state.ring?.tiers ? "picture" : "ring";
   const terms = Object.entries(messages).flatMap(([label, text]) => [
     tree("dt", {}, label),
     tree("dd", {}, text),
@@ -268,7 +269,7 @@ export function eventsTab(history, time, observer, onSeek) {
         nothing("Routers that do not speak this protocol are only in the Cluster view."),
       omitted > 0 &&
         nothing(
-          `The ${state.ring?.tiers ? "picture" : "ring"} omits ${counted(omitted, "node")}, and so do these counts. ` +
+          `The ${shape} omits ${counted(omitted, "node")}, and so do these counts. ` +
             "Select one in the Cluster view to add it.",
         ),
     ),
