@@ -166,7 +166,8 @@ def root_shell(
 ) -> ShellContext:
     """Return the shell of ``podwire exec``; ``commands`` are added by the pod network."""
     proc = ProcSys(kernel.root)
-    files = DiskFiles(config.root, generated=proc, on_write=proc.write)
+    virtual_clock = None if env.clock.can_jump else env.clock
+    files = DiskFiles(config.root, generated=proc, on_write=proc.write, virtual_clock=virtual_clock)
     login = login_of(config)
     variables = {"HOME": login.home, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "USER": login.user}
     if config.is_laptop:

@@ -18,6 +18,7 @@ import asyncio
 import contextvars
 import inspect
 import math
+import os
 import selectors
 import ssl
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple, Unpack
@@ -144,6 +145,8 @@ class SimLoop(asyncio.SelectorEventLoop):
         self.fabric: Fabric | None = None
         # The world, which knows more than the loop does.
         self.world: object = None
+        # The source of /dev/urandom, which the world seeds.
+        self.urandom: Callable[[int], bytes] = os.urandom
         self._collects_less_often = False
         sharing.start_sharing()
 
@@ -178,6 +181,11 @@ class SimLoop(asyncio.SelectorEventLoop):
     def iteration(self) -> int:
         """The number of the current iteration; without jitter, many have the same time."""
         return self._virtual.iterations
+
+    @property
+    def queued_callbacks(self) -> int:
+        """The number of callbacks that are ready to run, without the timers that are due."""
+        return len(self._ready)  # type: ignore[attr-defined]
 
     def advance(self, seconds: float) -> None:
         """Move the clock without running anything, as a blocking call does."""

@@ -41,6 +41,7 @@ class World:
         self.fabric = Fabric(loop, self.rng("fabric"), self.trace)
         loop.fabric = self.fabric
         loop.world = self
+        loop.urandom = self.rng("urandom").randbytes
         # Receives the log records of all roles.
         self.on_log: Callable[[logging.LogRecord], None] | None = None
         # Receives what all kubelets report; see ``RoleEnv.on_container``.

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+import stat
+import time
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, normalize
@@ -12,6 +14,13 @@ from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, norm
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from pathlib import Path
+
+    from podwire.emulator.base.clock import Clock
+
+# As in ext4, whatever the host's file system is.
+DIRECTORY_BYTES: Final = 4096
+# File systems round their times down.
+_HOST_STARTED_AT: Final = time.time() - 2
 
 
 @contextlib.contextmanager
@@ -32,8 +41,13 @@ class DiskFiles:
         *,
         generated: Mapping[str, Callable[[], bytes]] | None = None,
         on_write: Callable[[str, bytes], bool] | None = None,
+        virtual_clock: Clock | None = None,
     ) -> None:
-        """``on_write(path, data)`` handles writes to generated files; False rejects them."""
+        """``on_write(path, data)`` handles writes to generated files; False rejects them.
+
+        With a ``virtual_clock``, files have its times instead of the host's.
+        """
+        self._virtual_clock = virtual_clock
         self._root = root
         self._generated: Mapping[str, Callable[[], bytes]] = generated or {}
         self._on_write = on_write
@@ -75,7 +89,8 @@ class DiskFiles:
         if name in self._generated or name in DEVICES:
             return len(self._generated[name]()) if name in self._generated else 0
         with _errors_at(path):
-            return self._path(path).stat().st_size
+            found = self._path(path).stat()
+        return DIRECTORY_BYTES if stat.S_ISDIR(found.st_mode) else found.st_size
 
     def write(self, path: str, data: bytes, *, append: bool = False) -> None:
         """Replace or extend a file; its directory must exist."""
@@ -90,6 +105,7 @@ class DiskFiles:
             return
         with _errors_at(path), self._path(path).open("ab" if append else "wb") as file:
             file.write(data)
+        self._stamp(path)
 
     def remove(self, path: str) -> None:
         """Unlink a file."""
@@ -101,6 +117,11 @@ class DiskFiles:
         """Make a directory; its parent must exist."""
         with _errors_at(path):
             self._path(path).mkdir()
+        self._stamp(path)
+
+    def _stamp(self, path: str) -> None:
+        if self._virtual_clock is not None:
+            self.set_mtime(path, self._virtual_clock.time())
 
     def remove_dir(self, path: str) -> None:
         """Remove an empty directory."""
@@ -182,4 +203,9 @@ class DiskFiles:
         if name in self._generated or (not self._path(path).exists() and self.is_dir(path)):
             return 0.0
         with _errors_at(path):
-            return self._path(path).stat().st_mtime
+            mtime = self._path(path).stat().st_mtime
+        clock = self._virtual_clock
+        if clock is not None and _HOST_STARTED_AT <= mtime <= time.time():
+            # The host has dated it, because Podwire itself wrote it.
+            return clock.time() - clock.monotonic()
+        return mtime

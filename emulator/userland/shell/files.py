@@ -5,6 +5,7 @@ Both take absolute paths and raise the errors of a real file system.  There are 
 
 from __future__ import annotations
 
+import asyncio
 import os
 import posixpath
 from typing import TYPE_CHECKING, Final, Protocol
@@ -23,11 +24,19 @@ MEMORY_FILES_LIMIT_BYTES: Final = 8 * 1024 * 1024
 DISK_FILES_LIMIT_BYTES: Final = 1024 * 1024 * 1024
 # The largest file that ``read`` returns as a whole; what may be larger is read in parts.
 MAX_WHOLE_BYTES: Final = 16 * 1024 * 1024
+
+
+def _random_bytes(size: int) -> bytes:
+    """Return the host's random bytes, or in virtual time those of the simulated loop."""
+    generate: Callable[[int], bytes] = getattr(asyncio._get_running_loop(), "urandom", os.urandom)
+    return generate(size)
+
+
 # What a read of so many bytes from a device returns.
 DEVICES: Final[Mapping[str, Callable[[int], bytes]]] = {
     "/dev/null": lambda size: b"",
-    "/dev/random": os.urandom,
-    "/dev/urandom": os.urandom,
+    "/dev/random": _random_bytes,
+    "/dev/urandom": _random_bytes,
     "/dev/zero": bytes,
 }
 
