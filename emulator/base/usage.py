@@ -12,6 +12,7 @@ from collections.abc import Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.emulator.base.browser_mode import IN_BROWSER
 from podwire.emulator.base.clock import thread_time
 
 if TYPE_CHECKING:
@@ -25,6 +26,8 @@ UNMEASURED: Final = "resource usage is measured only when Podwire runs on Linux"
 
 def resident_bytes() -> int:
     """Return the memory of this process, including what it shares; 0 where that is unknown."""
+    if IN_BROWSER:
+        return 0
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")

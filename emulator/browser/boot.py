@@ -1,4 +1,4 @@
-"""Prepares Pyodide for Podwire; the loader calls ``boot`` before it imports anything else."""
+"""Prepares an interpreter for a browser's cluster, before anything else is imported."""
 
 from __future__ import annotations
 
@@ -7,21 +7,36 @@ import importlib
 import sys
 import warnings
 
+from podwire.emulator.base.browser_mode import IN_BROWSER
 from podwire.emulator.base.errors import PodwireError
 
 
 def boot() -> None:
-    """Install the replacements, and free the thread for the simulated event loop."""
+    """Install the replacements in Pyodide, and free the thread for the simulated event loop."""
     if not _is_pyodide():
         raise PodwireError("the replacements for compiled libraries are only for the browser")
-    from podwire.emulator.browser.replacements.unavailable import UnavailableLibraries
-
-    for name in ("jq", "orjson", "re2", "signal", "ssl"):
-        sys.modules[name] = importlib.import_module(f"{__package__}.replacements.{name}")
-    sys.meta_path.insert(0, UnavailableLibraries())
+    _replace("jq", "orjson", "re2", "signal")
+    behave_as_in_browser()
     warnings.filterwarnings("ignore", category=RuntimeWarning, module="google_crc32c")  # "slow"
     # Pyodide's own loop counts as running from the start, which would keep others from running.
     asyncio._set_running_loop(None)
+
+
+def behave_as_in_browser() -> None:
+    """Install the replacements that affect a run; CPython needs ``-X`` with ``AS_IN_BROWSER``."""
+    if not IN_BROWSER:
+        raise PodwireError("only 'podwire learn replay' can start this interpreter")
+    from podwire.emulator.browser.replacements import task_order
+    from podwire.emulator.browser.replacements.unavailable import UnavailableLibraries
+
+    _replace("ssl")
+    sys.meta_path.insert(0, UnavailableLibraries())
+    task_order.install()
+
+
+def _replace(*names: str) -> None:
+    for name in names:
+        sys.modules[name] = importlib.import_module(f"{__package__}.replacements.{name}")
 
 
 def _is_pyodide() -> bool:

@@ -10,6 +10,7 @@ import functools
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.node.laptop import write_ssh_key
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.browser.commands import podwire_command
 from podwire.emulator.net.aio.host_network import HostNetwork
@@ -63,6 +64,7 @@ async def run_shells(
     while True:
         node, terminal.stdin = host.node, Pipe()
         _write_kubeconfig(host)
+        write_ssh_key(host.config)
         context = node.shell(
             stdin=terminal.stdin.reader,
             stdout=terminal,
@@ -73,11 +75,15 @@ async def run_shells(
             tools=host.config.era.tools,
         )
         context.commands = context.commands.with_extra(extra)
+        terminal.context = context
         context.console = Console(aliases={"k": "kubectl"})
         shell = asyncio.create_task(run_command(context, ["sh"]), name="terminal.shell")
-        while not (await asyncio.wait([shell], timeout=NODE_CHECK_S))[0]:
-            if terminal.is_at_prompt and is_stale():
-                terminal.end_input()
+        try:
+            while not (await asyncio.wait([shell], timeout=NODE_CHECK_S))[0]:
+                if terminal.is_at_prompt and is_stale():
+                    terminal.end_input()
+        finally:
+            shell.cancel()
         if is_stale():
             failed, host = host, next(iter(machines.working_nodes()), host)
             terminal.write(f"lost the shell on {failed.name}; continuing on {host.name}\n".encode())

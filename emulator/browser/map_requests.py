@@ -1,18 +1,25 @@
-"""Serves the map's routes of ``podwire ui`` over messages instead of HTTP."""
+"""Serves the map's routes of ``podwire ui`` over messages instead of HTTP.
+
+Looking at the map must not change a run.  Its streams therefore run on the ``observer``'s loop.
+Only the watch of the API's objects needs the simulated network, so that runs whether or not anyone
+looks.  Actions and probes send packets or change the cluster, and are inputs.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
 from podwire.agents.apiserver.config import MAP_PATH
 from podwire.agents.apiserver.dashboard.live_map import next_line
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.browser.commands import run_podwire
+from podwire.emulator.browser.core.input_log import Input, Kind
 from podwire.emulator.kube.apimachinery.status import no_such_path
-from podwire.emulator.map.core.pace import Rationing
+from podwire.emulator.map.core.pace import RATIONED_SLOWDOWN, Rationing
+from podwire.emulator.map.objects import WatchedObjects
 from podwire.emulator.map.source import FrameSource
 from podwire.emulator.ui.actions import result_of
 from podwire.emulator.ui.commands import action_arguments
@@ -26,6 +33,17 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.backends.virtual import Simulated
     from podwire.emulator.ui.commands import ProbeRequest
 
+    # Sends a message with a type and fields, for one request.
+    Respond = Callable[..., None]
+
+_INPUTS: Final = {"/podwire/actions": Kind.ACTION, "/podwire/probes": Kind.PROBE}
+
+
+def input_of(request: dict[str, Any]) -> Input | None:
+    """Return the input that a request stands for, unless it only reads."""
+    kind = _INPUTS.get(request["path"].partition("?")[0])
+    return Input(kind, request.get("body") or "") if kind and request["method"] == "POST" else None
+
 
 class MapRequests:
     """The map of a cluster in virtual time; ``clock`` returns its time in Unix seconds."""
@@ -35,39 +53,51 @@ class MapRequests:
         self._name = name = machines.initial_status["name"]
         source = FrameSource(name, api, machines.status, machines.transport, clock, can_act=True)
         self._routes = MapRoutes(source, self._trace)
+        self._objects = WatchedObjects(api, slowdown=RATIONED_SLOWDOWN)
         self.live = source.live
         self.live.rationing = Rationing()
+        self.live.shared_objects = self._objects
 
-    async def serve(self, request: dict[str, Any], send: Callable[..., None]) -> None:
-        """Send the ``response`` and its ``chunk``s."""
-        path, _, query = request["path"].partition("?")
-        body = (request.get("body") or "").encode(errors="replace")
+    async def run(self) -> None:
+        """Watch the API's objects until cancelled; this belongs to the simulation."""
+        await self._objects.run(self._machines.initial_status["network"])
+
+    async def perform(self, entry: Input, respond: Respond | None) -> None:
+        """Run an action or a probe in the simulation; in a replay, nobody needs the response."""
+        work = self._act if entry.kind is Kind.ACTION else self._routes.probes.send
         try:
-            match request["method"], path:
-                case "GET", _ if path == MAP_PATH:
-                    return await self._stream(query, send)
-                case "POST", "/podwire/actions":
-                    status, document = 200, await self._routes.run(self._act, body)
-                case "POST", "/podwire/probes":
-                    status, document = 200, await self._routes.run(self._routes.probes.send, body)
-                case _:
-                    raise no_such_path()
+            status, document = (
+                200,
+                await self._routes.run(work, entry.text.encode(errors="replace")),
+            )
         except PodwireError as error:
             failure = status_error(error)
             status, document = failure.code, failure.to_status()
-        send("response", status=status)
-        return send("chunk", data=json.dumps(document))
+        if respond is not None:
+            _send_document(respond, status, document)
+            respond("end")
 
-    async def _stream(self, query: str, send: Callable[..., None]) -> None:
+    async def serve(self, request: dict[str, Any], respond: Respond) -> None:
+        """Send the ``response`` to a request that only reads, and its ``chunk``s."""
+        path, _, query = request["path"].partition("?")
+        try:
+            if (request["method"], path) != ("GET", MAP_PATH):
+                raise no_such_path()
+            await self._stream(query, respond)
+        except PodwireError as error:
+            failure = status_error(error)
+            _send_document(respond, failure.code, failure.to_status())
+
+    async def _stream(self, query: str, respond: Respond) -> None:
         async def write(line: bytes) -> None:
-            send("chunk", data=line.decode())
+            respond("chunk", data=line.decode())
 
         fields = parse_qs(query, keep_blank_values=True)
         fields.pop("timeoutSeconds", None)  # it ends the streams of lost HTTP clients
         async with contextlib.aclosing(self._routes.frames(fields)) as frames:
             first = await anext(frames)
-            send("response", status=200)
-            send("chunk", data=json.dumps(first) + "\n")
+            respond("response", status=200)
+            respond("chunk", data=json.dumps(first) + "\n")
             with contextlib.suppress(PodwireError):
                 while line := await next_line(frames, write):
                     await write(line)
@@ -80,3 +110,8 @@ class MapRequests:
     async def _trace(self, probe: ProbeRequest) -> Traced:
         source, target, udp, namespace, version = probe
         return await self._machines.trace(self._api, namespace, source, target, udp, False, version)
+
+
+def _send_document(respond: Respond, status: int, document: object) -> None:
+    respond("response", status=status)
+    respond("chunk", data=json.dumps(document))

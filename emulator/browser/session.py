@@ -1,11 +1,21 @@
 """Handles the page's messages, which are JSON objects with a ``type``.
 
-From the page: ``start`` {name, lesson | network, edits?}, ``input`` {data}, ``resize`` {columns},
-``check``, ``skip``, ``request`` {id, method, path, body}, ``cancel`` {id} and ``edited`` {text}.
+From the page:
 
-To the page: ``progress`` {text, done, total}, then ``ready`` or ``failed`` {text}; ``output``
-{data}, ``checked`` {solved, text}, ``skipped``, ``clock`` {seconds}, ``edit`` {name, text}, and for
-a request ``response`` {id, status}, ``chunk`` {id, data} and ``end`` {id}.
+- ``start`` {name and lesson, or network; optionally log, undo, seed and edits}
+- ``input`` {data, terminal}, ``resize`` {columns}, ``open`` and ``close`` {terminal}
+- ``check``, ``skip``, ``reveal`` {what}, ``edited`` {text} and ``resume``
+- for the map, ``request`` {id, method, path, body} and ``cancel`` {id}
+
+To the page:
+
+- ``progress`` {text, done, total}, then ``ready`` or ``failed`` {text}
+- the input log: ``log`` {log, canUndo}, then ``recorded`` {input, canUndo}, ``end-of-log`` {end},
+  ``unrecorded`` if it is full, and ``diverged`` {text} if its replay differed
+- ``output`` {data, terminal}, ``opened`` and ``closed`` {terminal}
+- ``clock`` {seconds}, ``paused`` {isPaused}, ``checked`` {solved, text, step}, ``skipped``,
+  ``revealed`` {what}, ``edit`` {name, text} and ``edited``
+- for a request, ``response`` {id, status}, ``chunk`` {id, data} and ``end`` {id}
 """
 
 from __future__ import annotations
@@ -16,7 +26,10 @@ import math
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import advising_in_browser
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.browser.pacing import Pacer
+from podwire.emulator.browser.terminal import OUTPUT_CHARS_PER_S
 from podwire.emulator.browser.workspace import Workspace
 from podwire.emulator.net.aio.stack_http import forget_applications
 
@@ -27,8 +40,8 @@ if TYPE_CHECKING:
 IDLE_BATCH_S: Final = 0.2
 ACTIVE_BATCH_S: Final = 0.01
 ACTIVE_S: Final = 2.0
-# Leaves the page responsive during 'yes'.
-OUTPUT_CHARS_PER_S: Final = 200_000
+# A tab that nobody uses stops its cluster, because a reload has to replay all of its time.
+PAUSE_AFTER_S: Final = 900.0
 MAX_DELAY_S: Final = 1.0
 
 
@@ -42,16 +55,15 @@ class Session:
         self._post, self._stopwatch = post, stopwatch
         self._workspace: Workspace | None = None
         self._size: dict[str, Any] = {"type": "resize", "columns": 80}
-        self._has_updates = False
+        self._has_updates = self._is_paused = False
         self._active_at = self._next_output_at = -math.inf
-        self._seconds: int | None = None
 
+    @advising_in_browser()
     def receive(self, text: str) -> None:
         """Accept a message, which takes effect in the next slice."""
         message = json.loads(text)
         if message["type"] == "start":
-            self.close()
-            self._workspace = Workspace(Pacer(self._stopwatch), self._send, message)
+            self._start(message)
             message = self._size
         elif message["type"] == "resize":
             self._size = message
@@ -59,23 +71,24 @@ class Session:
             self._workspace.receive(message)
             self._has_updates = True
 
+    @advising_in_browser()
     def advance(self, now_s: float) -> float:
         """Run a short slice; return the seconds until the next call."""
         if (workspace := self._workspace) is None:
             return MAX_DELAY_S
-        if self._has_updates:
+        if self._has_updates or not workspace.is_ready:
             self._has_updates, self._active_at = False, now_s
         idle_s = now_s - self._active_at
+        if self._is_paused != (idle_s > PAUSE_AFTER_S):
+            self._is_paused = not self._is_paused
+            self._send("paused", isPaused=self._is_paused)
+        if self._is_paused:
+            return MAX_DELAY_S
         if delay_s := workspace.pacer.advance(now_s):
             delay_s = max(delay_s, IDLE_BATCH_S if idle_s > ACTIVE_S else ACTIVE_BATCH_S)
-        if workspace.seconds != self._seconds and workspace.seconds is not None:
-            self._send("clock", seconds=workspace.seconds)
-        self._seconds = workspace.seconds
-        if self._seconds is None:
-            return min(delay_s, MAX_DELAY_S)
-        if now_s >= self._next_output_at and (data := workspace.terminal.take_output()):
-            self._send("output", data=data)
-            self._next_output_at = now_s + min(len(data) / OUTPUT_CHARS_PER_S, MAX_DELAY_S)
+        workspace.report()
+        if workspace.is_ready and now_s >= self._next_output_at:
+            self._send_output(workspace, now_s)
         wait_s = self._next_output_at - now_s
         return min(delay_s, wait_s if wait_s > 0 else MAX_DELAY_S)
 
@@ -83,9 +96,26 @@ class Session:
         """Stop the cluster, and release its memory and files."""
         if self._workspace is not None:
             self._workspace.close()
-            self._workspace = self._seconds = None
+            self._workspace = None
             forget_applications()
             gc.collect()
+
+    def _start(self, message: dict[str, Any]) -> None:
+        self.close()
+        pacer = Pacer(self._stopwatch)
+        try:
+            self._workspace = Workspace(pacer, self._send, message)
+        except PodwireError as error:
+            pacer.close()
+            self._send("failed", text=str(error))
+
+    def _send_output(self, workspace: Workspace, now_s: float) -> None:
+        """Send the terminals' text; much of it delays the next, also while the cluster hurries."""
+        outputs = workspace.take_output()
+        for terminal, data in outputs:
+            self._send("output", data=data, terminal=terminal)
+        if chars := sum(len(data) for _, data in outputs):
+            self._next_output_at = now_s + min(chars / OUTPUT_CHARS_PER_S, MAX_DELAY_S)
 
     def _send(self, kind: str, **fields: object) -> None:
         self._post(json.dumps({"type": kind, **fields}))

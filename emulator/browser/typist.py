@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.browser.line_editor import ESCAPE_SEQUENCE
 from podwire.emulator.browser.login import run_shells
-from podwire.emulator.browser.terminal import Terminal
+from podwire.emulator.browser.terminal import Display, Terminal
 from podwire.emulator.testing.observed import Completed
 
 if TYPE_CHECKING:
@@ -18,24 +18,29 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.backends.virtual import Simulated
 
-POLL_S: Final = 0.05
 # Of one command's output, the end is kept.
 MAX_OUTPUT_CHARS: Final = 64 * 1024
-# Wide enough that the echo of a line does not wrap.
-COLUMNS: Final = 100_000
 _CONTROL: Final = re.compile(rf"{ESCAPE_SEQUENCE}|\r")
 
 
 @contextlib.asynccontextmanager
 async def typist(machines: Simulated) -> AsyncGenerator[Callable[[str], Awaitable[Completed]]]:
     """Start the page's shell, and yield a function that runs one command in it."""
-    terminal = Terminal()
-    terminal.resize(COLUMNS)
+    screen = _Screen()
+    terminal = Terminal(screen)
+
+    async def until_prompt() -> str:
+        while not terminal.is_at_prompt:
+            screen.is_prompted.clear()
+            await screen.is_prompted.wait()
+        return _CONTROL.sub("", screen.text)
 
     async def enter(command: str) -> str:
         """Return what the terminal shows between the echo of the command and the next prompt."""
-        terminal.type(command.replace("\n", "\r") + "\r")
-        lines = (await _until_prompt(terminal)).split("\n")
+        screen.text = ""
+        for line in command.split("\n"):
+            terminal.enter(line)
+        lines = (await until_prompt()).split("\n")
         return "\n".join(lines[command.count("\n") + 1 : -1])
 
     async def run(command: str) -> Completed:
@@ -46,20 +51,25 @@ async def typist(machines: Simulated) -> AsyncGenerator[Callable[[str], Awaitabl
 
     shells = asyncio.create_task(run_shells(machines, terminal, _edit, lambda: None), name="typist")
     try:
-        await _until_prompt(terminal)
+        await until_prompt()
         yield run
     finally:
         shells.cancel()
         await asyncio.wait([shells])
 
 
-async def _until_prompt(terminal: Terminal) -> str:
-    output = ""
-    while True:
-        await asyncio.sleep(POLL_S)
-        output = (output + terminal.take_output())[-MAX_OUTPUT_CHARS:]
-        if terminal.is_at_prompt:
-            return _CONTROL.sub("", output)
+class _Screen(Display):
+    """Keeps the end of a terminal's text."""
+
+    def __init__(self) -> None:
+        self.text = ""
+        self.is_prompted = asyncio.Event()
+
+    def prompted(self) -> None:
+        self.is_prompted.set()
+
+    def print(self, text: str) -> None:
+        self.text = (self.text + text)[-MAX_OUTPUT_CHARS:]
 
 
 async def _edit(program: str, name: str, data: bytes | None) -> bytes | None:

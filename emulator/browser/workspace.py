@@ -1,195 +1,221 @@
-"""The cluster of a lesson or of the playground, with its terminal, checks and map."""
+"""Connects the page to a run: its messages become inputs, and the run's events become messages."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import functools
-import random
-import traceback
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.browser.login import run_shells
-from podwire.emulator.browser.map_requests import MapRequests
-from podwire.emulator.browser.terminal import Terminal
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.learn import text
-from podwire.emulator.learn.attempt import Attempt
-from podwire.emulator.learn.exercise import Exercise
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.browser.console import Console
+from podwire.emulator.browser.core.input_log import MAX_TERMINALS, Input, InputLog, Kind, can_undo
+from podwire.emulator.browser.core.log_format import (
+    input_to_json,
+    log_from_json,
+    log_to_json,
+    moment_to_json,
+)
+from podwire.emulator.browser.core.recorder import clock_text
+from podwire.emulator.browser.login import KUBECONFIG
+from podwire.emulator.browser.map_requests import input_of
+from podwire.emulator.browser.origin import current_origin
+from podwire.emulator.browser.run import Run
 from podwire.emulator.learn.lesson import parse
-from podwire.emulator.net.sim.world import World
-from podwire.emulator.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Generator
+    import asyncio
+    from collections.abc import Callable
 
+    from podwire.emulator.browser.completion import Completion
+    from podwire.emulator.browser.core.input_log import Digest
     from podwire.emulator.browser.pacing import Pacer
 
-PLAYGROUND_NODES: Final = 3
-SKIP_S: Final = 60.0
-HURRIED_MAP_INTERVAL_S: Final = 20.0
-# Checks, skips and requests in progress; the page has a few.
-MAX_TASKS: Final = 64
-GREETING: Final = """This is a shell on {nodes[0]}, one of {count} nodes with {network}. Try:
-  kubectl create deployment web --image=nginx --replicas=3
-  kubectl get pods -o wide
-  ip route
-  podwire --help
-
-"""
+# The map's open streams; the page has a few.
+MAX_STREAMS: Final = 64
+# Messages of the page during the start; it sends none, apart from its terminals' sizes.
+MAX_EARLY_MESSAGES: Final = 1000
+_KEYS: Final = frozenset((Kind.COMMAND, Kind.LINE, Kind.INTERRUPT, Kind.END_OF_INPUT))
 
 
 class Workspace:
     """Everything that a ``start`` message creates; ``send(type, **fields)`` reaches the page."""
 
-    _map: MapRequests  # once the cluster is ready
-
     def __init__(self, pacer: Pacer, send: Callable[..., None], start: dict[str, Any]) -> None:
-        self.pacer, self.terminal = pacer, Terminal()
-        self._send, self._start = send, start
-        self._world = World(pacer.loop, seed=0)
-        self._ready, self._ready_at = asyncio.Event(), 0.0
-        self._attempt: Attempt | None = None
-        self._tasks: dict[object, asyncio.Task[None]] = {}
-        self._edited: asyncio.Future[str | None] | None = None
-        self._main = pacer.loop.create_task(self._run(), name="workspace")
+        """Raise UsageError for an invalid lesson or log."""
+        self.pacer, self._send = pacer, send
+        self.is_ready = False
+        self._origin = current_origin(
+            lesson=start["name"] if "lesson" in start else "",
+            source=start.get("lesson", ""),
+            network=start.get("network", ""),
+            seed=start.get("seed", 0),
+        )
+        self._log = self._read_log(start) if "log" in start else InputLog(self._origin)
+        lesson = parse(start["lesson"], start["name"]) if "lesson" in start else None
+        self._consoles: dict[int, Console] = {}
+        self._columns = 80
+        self._streams: dict[int, asyncio.Task[None]] = {}
+        # What the page has sent, and what it will receive, before the cluster is ready.
+        self._early: list[dict[str, Any]] = []
+        self._held: list[tuple[str, dict[str, object]]] = []
+        self._reported_seconds: int | None = None
+        self._reported_output: Digest | None = None
+        self._run = Run(pacer, self._log, lesson, self, edits=bool(start.get("edits")))
 
-    @property
-    def seconds(self) -> int | None:
-        """The cluster's time since it became ready; None before that."""
-        return int(self.pacer.loop.time() - self._ready_at) if self._ready.is_set() else None
-
-    def receive(self, message: dict[str, Any]) -> None:
-        """Handle a message when the loop runs next."""
-        self.pacer.loop.call_soon(self._handle, message)
+    def _read_log(self, start: dict[str, Any]) -> InputLog:
+        log = log_from_json(start["log"])
+        if (log.origin.lesson, log.origin.network) != (self._origin.lesson, self._origin.network):
+            recorded = log.origin.lesson or f"playground/{log.origin.network}"
+            raise UsageError(f"the session belongs to {recorded!r}; open it there")
+        return log.undone() if start.get("undo") else log
 
     def close(self) -> None:
         """Stop the cluster and close its loop."""
-        for task in self._tasks.values():
-            task.cancel()
-        self.pacer.close(self._main)
+        self.is_ready = False
+        self._run.close()
 
-    async def _run(self) -> None:
-        try:
-            async with contextlib.AsyncExitStack() as stack:
-                with self.pacer.hurry():
-                    machines = await self._prepare(stack)
-                self._send("ready")
-                self._ready_at = self.pacer.loop.time()
-                self._ready.set()
-                await run_shells(machines, self.terminal, self._edit, self._map.live.refresh)
-        except Exception as error:
-            self._send("failed", text=_describe(error))
+    # From the run
 
-    async def _prepare(self, stack: contextlib.AsyncExitStack) -> Simulated:
-        start = self._start
-        lesson = parse(start["lesson"], start["name"]) if "lesson" in start else None
-        steps = iter(range(total := 3 if lesson else 1))
-
-        def report(what: str) -> None:
-            self._send("progress", text=what, done=next(steps), total=total)
-
-        report("Starting the cluster")
-        if lesson:
-            spec = load_spec(lesson.cluster, name=text.DEFAULT_CLUSTER)
+    def send(self, kind: str, **fields: object) -> None:
+        """See ``Audience``."""
+        if kind == "closed":
+            del self._consoles[int(str(fields["terminal"]))]
+        if self.is_ready or kind in ("progress", "failed"):
+            self._send(kind, **fields)
         else:
-            spec = load_spec(None, nodes=PLAYGROUND_NODES, network=start["network"])
-        machines = Simulated(spec)
-        await machines.start()
-        stack.push_async_callback(machines.stop)
-        api = await stack.enter_async_context(machines.client())
-        if lesson:
-            self._attempt = Attempt(Exercise(lesson, machines, api, random.Random()))
-            await self._attempt.prepare(report)
-        else:
-            nodes = machines.nodes
-            greeting = GREETING.format(nodes=nodes, count=len(nodes), network=start["network"])
-            self.terminal.write(greeting.encode())
-        self._map = MapRequests(machines, api, self._world.clock.time)
-        stack.push_async_callback(self._map.live.aclose)
-        return machines
+            self._held.append((kind, fields))
 
-    def _handle(self, message: dict[str, Any]) -> None:
+    def display(self, terminal: int) -> Console:
+        """See ``Audience``."""
+
+        def prompt() -> str | None:
+            opened = self._run.terminals.get(terminal)
+            return opened.prompt if opened else None
+
+        def submit(kind: Kind, text: str) -> None:
+            self._run.submit(Input(kind, text, terminal))
+
+        self._consoles[terminal] = console = Console(
+            prompt, submit, functools.partial(self._complete, terminal)
+        )
+        console.resize(self._columns)
+        if terminal:
+            self.send("opened", terminal=terminal)
+        return console
+
+    def _complete(self, terminal: int, text: str) -> Completion:
+        from podwire.emulator.browser.completion import complete
+        from podwire.emulator.browser.completion.sources import PageSources
+
+        context = self._run.terminals[terminal].context
+        shell = context.console.at_prompt if context and context.console else None
+        return complete(text, PageSources(lambda: shell, self._run.machines, f"/{KUBECONFIG}"))
+
+    def applying(self, entry: Input, *, is_new: bool) -> None:
+        """See ``Audience``."""
+        if is_new:
+            self._reported_output = None
+            self._send("recorded", input=input_to_json(entry), canUndo=can_undo(entry))
+        elif self.is_ready:
+            self._send("unrecorded")
+
+    def applied(self, entry: Input) -> None:
+        """See ``Audience``."""
+        if self.is_ready and entry.kind in _KEYS and entry.terminal in self._consoles:
+            self._consoles[entry.terminal].delivered()
+
+    # To the page
+
+    def report(self) -> None:
+        """Send the progress of a replay, its end, or the clock; call this after each slice."""
+        if (elapsed_ms := self._run.elapsed_ms) is None:
+            return
+        if not self.is_ready and self._run.has_replayed:
+            self._finish_replay(elapsed_ms)
+        seconds = elapsed_ms // 1000
+        is_new_second, self._reported_seconds = seconds != self._reported_seconds, seconds
+        if self.is_ready:
+            end = self._run.recorder.end(elapsed_ms)
+            if is_new_second:
+                self._send("clock", seconds=seconds)
+            if is_new_second or end.output != self._reported_output:
+                self._reported_output = end.output
+                self._send("end-of-log", end=moment_to_json(end))
+        elif is_new_second and (total_ms := self._log.end.at_ms):
+            text = f"Replaying {clock_text(elapsed_ms)} of {clock_text(total_ms)}"
+            self._send("progress", text=text, done=elapsed_ms, total=total_ms)
+
+    def take_output(self) -> list[tuple[int, str]]:
+        """Return the text that the page has not received yet, with its terminal."""
+        outputs = [(number, each.take_output()) for number, each in self._consoles.items()]
+        return [(number, data) for number, data in outputs if data]
+
+    def _finish_replay(self, elapsed_ms: int) -> None:
+        recorder = self._run.recorder
+        recorder.finish_replay()
+        log = recorder.log(elapsed_ms)
+        self.is_ready, self._reported_seconds = True, None
+        self._send("ready")
+        self._send("log", log=log_to_json(log), canUndo=any(map(can_undo, log.inputs)))
+        if divergence := recorder.divergence(self._origin):
+            self._send("diverged", text=divergence)
+        for kind, fields in self._held:
+            self._send(kind, **fields)
+        for message in self._early:
+            self.receive(message)
+        self._held, self._early = [], []
+
+    # From the page
+
+    def receive(self, message: dict[str, Any]) -> None:
+        """Handle a message; before the cluster is ready, keep it for then."""
+        if not self.is_ready and message["type"] != "resize":
+            if len(self._early) >= MAX_EARLY_MESSAGES:
+                raise UsageError(f"more than {MAX_EARLY_MESSAGES} messages during the start")
+            self._early.append(message)
+            return
         match message["type"]:
             case "input":
-                self.terminal.type(message["data"])
+                if console := self._consoles.get(message.get("terminal", 0)):
+                    console.type(message["data"])
             case "resize":
-                self.terminal.resize(message["columns"])
-            case "check":
-                self._spawn("check", self._check)
-            case "skip":
-                self._spawn("skip", self._skip)
+                self._columns = message["columns"]
+                for console in self._consoles.values():
+                    console.resize(self._columns)
+            case "open" | "close" if 0 < message["terminal"] < MAX_TERMINALS:
+                self._run.submit(Input(Kind(message["type"]), terminal=message["terminal"]))
+            case "check" | "skip":
+                self._run.submit(Input(Kind(message["type"])))
+            case "reveal" if message["what"] in (Kind.HINT, Kind.SOLUTION):
+                self._run.submit(Input(Kind(message["what"])))
+            case "edited":
+                text = message["text"]
+                self._run.submit(Input(Kind.CANCEL) if text is None else Input(Kind.SAVE, text))
             case "request":
                 self._request(message)
             case "cancel":
-                if task := self._tasks.get(("request", message["id"])):
-                    task.cancel()
-            case "edited":
-                if self._edited and not self._edited.done():
-                    self._edited.set_result(message["text"])
-            case other:
-                raise UsageError(f"unknown message type {other!r}")
-
-    def _spawn(
-        self, key: object, work: Callable[[], Coroutine[Any, Any, None]]
-    ) -> asyncio.Task[None]:
-        """Run ``work`` once the cluster is ready, unless it is running already."""
-
-        async def run() -> None:
-            await self._ready.wait()
-            await work()
-
-        if key not in self._tasks:
-            self._tasks[key] = asyncio.create_task(run(), name="workspace.message")
-            self._tasks[key].add_done_callback(lambda _: self._tasks.pop(key))
-        return self._tasks[key]
+                if stream := self._streams.get(message["id"]):
+                    stream.cancel()
+            case "resume":
+                pass  # any message ends a pause
+            case _:
+                raise UsageError(f"invalid message {message!r}")
 
     def _request(self, message: dict[str, Any]) -> None:
-        send = functools.partial(self._send, id=message["id"])
+        """Serve a request of the map: one that changes the cluster is an input."""
+        number = message["id"]
+        send = functools.partial(self._send, id=number)
+        if entry := input_of(message):
+            self._run.submit(entry, send)
+            return
+        if len(self._streams) >= MAX_STREAMS:
+            send("response", status=429)
+            send("end")
+            return
 
-        async def serve() -> None:
-            if len(self._tasks) > MAX_TASKS:
-                return send("response", status=429)
-            return await self._map.serve(message, send)
+        def finish(_: object) -> None:
+            del self._streams[number]
+            send("end")
 
-        self._spawn(("request", message["id"]), serve).add_done_callback(lambda _: send("end"))
-
-    @contextlib.contextmanager
-    def _fast_forward(self) -> Generator[None]:
-        with self.pacer.hurry(), self._map.live.fast_forward(HURRIED_MAP_INTERVAL_S):
-            yield
-
-    async def _check(self) -> None:
-        try:
-            if self._attempt is None:
-                raise UsageError("the playground has no checks; choose a lesson")
-            with self._fast_forward():
-                fields = await self._attempt.check()
-        except Exception as error:
-            return self._send("checked", solved=False, text=_describe(error))
-        return self._send("checked", **fields)
-
-    async def _skip(self) -> None:
-        with self._fast_forward():
-            await asyncio.sleep(SKIP_S)
-        self._send("skipped")
-
-    async def _edit(self, program: str, name: str, data: bytes | None) -> bytes | None:
-        """See ``ShellContext.edit``."""
-        if not self._start.get("edits"):
-            raise UsageError(
-                "this page has no editor; use 'kubectl patch', or save the object with 'kubectl "
-                "get -o yaml', change the file with 'sed -i', and apply it"
-            )
-        self._edited = self.pacer.loop.create_future()
-        self._send("edit", name=name, text=(data or b"").decode(errors="replace"))
-        edited = await self._edited
-        return None if edited is None else edited.encode(errors="replace")
-
-
-def _describe(error: Exception) -> str:
-    if isinstance(error, PodwireError):
-        return str(error)
-    traceback.print_exception(error)
-    return f"internal error ({error!r}); the browser's console has the details"
+        serving = self._run.map.serve(message, send)
+        self._streams[number] = self.pacer.observer.create_task(serving, name="map.request")
+        self._streams[number].add_done_callback(finish)

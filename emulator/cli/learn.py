@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import functools
 import itertools
+import os
 import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
+from podwire.emulator.base.browser_mode import AS_IN_BROWSER
 from podwire.emulator.base.commands import CLUSTER_VARIABLE, Command
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import shell_cluster
@@ -31,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="?",
         metavar="LESSON|ACTION",
         help="the name or file of a lesson to start, or an action: show (the task), hint, check, "
-        "solution, restart, stop, verify or export (default: list the lessons)",
+        "solution, restart, stop, verify, export or replay (default: list the lessons)",
     )
     parser.add_argument(
         "lessons",
@@ -39,7 +41,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="LESSON",
         help="for verify: the lessons to test in virtual time (default: the built-in ones); "
         "for export: the directory for a static site that runs the lessons in a browser, then "
-        "any lesson files to add",
+        "any lesson files to add; for replay: a session that was saved in a browser (- for "
+        "standard input), then the file of its lesson unless that is built in",
     )
     parser.add_argument(
         "--only",
@@ -65,6 +68,8 @@ def run(args: argparse.Namespace) -> int:
         return _export(args)
     if args.only:
         raise UsageError("--only applies only to export; omit it")
+    if args.what == "replay":
+        return _replay(args)
     cluster = text.implied_cluster(shell_cluster()) if args.name is None else args.name
     check_cluster_name(cluster)
     if args.what == "verify":
@@ -289,6 +294,22 @@ def _export(args: argparse.Namespace) -> int:
     return 0
 
 
+def _replay(args: argparse.Namespace) -> NoReturn:
+    """Continue in an interpreter that behaves like a browser's, without this one's variables."""
+    if args.name is not None:
+        raise UsageError("--name does not apply to replay, which needs no cluster; omit it")
+    if not args.lessons:
+        raise UsageError("replay needs a file: podwire learn replay SESSION [LESSON_FILE ...]")
+    # A learner's commands run there, and jq can print the environment.
+    variables = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith(("PYTHON", "LC_", "LD_")) or name in ("HOME", "LANG", "TMPDIR")
+    }
+    program = ["-P", "-X", AS_IN_BROWSER, "-m", "podwire.emulator.browser", *args.lessons]
+    os.execve(sys.executable, [sys.executable, *program], variables)
+
+
 ACTIONS: Final = {
     "show": _show,
     "hint": _hint,
@@ -297,4 +318,4 @@ ACTIONS: Final = {
     "restart": _restart,
     "stop": _stop,
 }
-_WORDS: Final = (*ACTIONS, "verify", "export")
+_WORDS: Final = (*ACTIONS, "verify", "export", "replay")

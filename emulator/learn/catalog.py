@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +24,11 @@ NAMES: Final = tuple(FILES)
 WALKTHROUGHS: Final = _files(DIRECTORY.with_name("walkthroughs"))
 # A walk-through shows a working cluster, so it comes before the repairs.
 BUILT_IN: Final = WALKTHROUGHS | FILES
+
+
+def name_of_file(file: str) -> str:
+    """Return the name that a teacher's lesson has on an exported site; it may be empty."""
+    return re.sub(r"\W+", "-", Path(file).stem.lower()).strip("-")
 
 
 def read_source(name: str, actions: tuple[str, ...] = ()) -> str:

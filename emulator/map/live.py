@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.frame import Observation, Overlay
     from podwire.emulator.map.core.pace import Rationing
     from podwire.emulator.map.core.snapshot import Snapshot, View
+    from podwire.emulator.map.objects import WatchedObjects
 
 # A page closes its stream and opens another to change its view; the poller outlasts that.
 LINGER_S: Final = 1.0
@@ -63,6 +64,8 @@ class LiveMap:
         self._last_viewer_left_at = 0.0
         # For a cluster whose virtual time follows the wall clock; set it before the first viewer.
         self.rationing: Rationing | None = None
+        # A watch of the API's objects that the owner runs, also while there are no viewers.
+        self.shared_objects: WatchedObjects | None = None
         self._min_interval_s = 0.0
         # How often ``fast_forward`` has ended.
         self._jumps = 0
@@ -166,6 +169,7 @@ class LiveMap:
                     events=self._events,
                     clock=self._clock,
                     rationing=self.rationing,
+                    shared_objects=self.shared_objects,
                 )
                 await self._poll_for_viewers(self._poller)
                 # A viewer that arrives from now on starts another task.

@@ -41,16 +41,14 @@ _log.setLevel(logging.ERROR)
 class WatchedObjects:
     """The objects that ``gather`` lists, and the nodes' leases; they stay during an API outage."""
 
-    def __init__(
-        self, api: RestClient, on_change: Callable[[str], None], slowdown: int = 1
-    ) -> None:
+    def __init__(self, api: RestClient, slowdown: int = 1) -> None:
         """Prepare the watches, which ``run`` starts.
 
-        ``on_change`` receives the node of each pod that changes, and "" for other objects.  The API
-        server is checked ``slowdown`` times less often than usual.
+        The API server is checked ``slowdown`` times less often than usual.
         """
         self._api = api
-        self._on_change = on_change
+        # Receives the node of each pod that changes, and "" for other objects.
+        self.on_change: Callable[[str], None] = lambda node: None
         self._slowdown = slowdown
         self._informers: dict[str, Informer] = {}
         self._objects: dict[str, Sequence[Object]] = {}
@@ -148,7 +146,7 @@ class WatchedObjects:
         journal = await read_journal(self._api, only_recent=True, known=self.journal)
         if journal.version not in ("", self.journal.version):
             self.journal = journal
-            self._on_change("")
+            self.on_change("")
         self._check_sent_at = None
         self.tls_failure = None
 
@@ -159,9 +157,9 @@ class WatchedObjects:
             self._changed.add(kind)
             obj = new or old
             if kind == "Pod" and obj is not None:
-                self._on_change(obj["spec"].get("nodeName", ""))
+                self.on_change(obj["spec"].get("nodeName", ""))
             elif not _is_routine(kind, old, new):
-                self._on_change("")
+                self.on_change("")
 
         informer = Informer(
             self._api,

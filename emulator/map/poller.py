@@ -67,6 +67,7 @@ class Poller:
         events: EventLog,
         clock: Callable[[], float],
         rationing: pace.Rationing | None,
+        shared_objects: WatchedObjects | None = None,
     ) -> None:
         self._transport = transport
         self._group = group
@@ -78,7 +79,9 @@ class Poller:
         # The sources, and the event by which they report a change since the last poll.
         self._changed = asyncio.Event()
         self._status = WatchedStatus(status, group)
-        self._objects = WatchedObjects(api, self._object_changed, self._slowdown)
+        self._objects = shared_objects or WatchedObjects(api, self._slowdown)
+        self._objects.on_change = self._object_changed
+        self._owns_objects = shared_objects is None
         self._outcomes = WatchedOutcomes(transport)
         self._machines: dict[str, WatchedMachine] = {}
         self._machine_tasks: dict[str, asyncio.Task[None]] = {}
@@ -148,7 +151,8 @@ class Poller:
         return await self._status.read(pace.response_timeout_s(len(self._machines)))
 
     def _start_tasks(self, status: ClusterStatus) -> None:
-        self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+        if self._owns_objects:
+            self._group.create_task(self._objects.run(status["network"]), name="map.objects")
         self._group.create_task(self._outcomes.run(), name="map.outcomes")
         self._group.create_task(self._sweep(), name="map.sweep")
         self._group.create_task(self._review_dns(), name="map.dns")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import subprocess
+import sys
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.browser.line_editor import ESCAPE_SEQUENCE
@@ -19,6 +21,12 @@ PROMPT = re.compile(r"root@[\w-]+:\S+# $")
 ITERATION_S = 0.0002
 
 
+def replayed_by_command(log: bytes) -> str:
+    """Return what ``podwire learn replay`` prints for a session that it accepts."""
+    command = (sys.executable, "-m", "podwire", "learn", "replay", "-")
+    return subprocess.check_output(command, input=log).decode()
+
+
 class Page:
     """The messages from a session, and the text of its terminal."""
 
@@ -26,6 +34,9 @@ class Page:
         self.now_s = 1000.0
         self.messages: list[Message] = []
         self.output = ""
+        # All output of each terminal, and the input log as the page stores it.
+        self.screens: dict[int, str] = {}
+        self.log: Message = {}
         self.session = Session(self._receive, self._stopwatch)
         self._ids = itertools.count()
 
@@ -35,8 +46,18 @@ class Page:
 
     def _receive(self, text: str) -> None:
         self.messages.append(message := json.loads(text))
-        if message["type"] == "output":
-            self.output += re.sub(rf"{ESCAPE_SEQUENCE}| ?\r(?!\n)|\r", "", message["data"])
+        match message["type"]:
+            case "output":
+                text = re.sub(rf"{ESCAPE_SEQUENCE}| ?\r(?!\n)|\r", "", message["data"])
+                self.output += text
+                self.screens[message["terminal"]] = self.screens.get(message["terminal"], "") + text
+            case "log":
+                self.log = message["log"]
+            case "recorded":
+                self.log["inputs"].append(message["input"])
+                self.log["end"] = {"at": message["input"]["at"], "output": "0:0"}
+            case "end-of-log":
+                self.log["end"] = message["end"]
 
     def close(self) -> None:
         self.session.close()
@@ -67,15 +88,15 @@ class Page:
         return next(each for each in self.messages if each["type"] in replies)
 
     def start(self, **fields: object) -> None:
-        self.output = ""
+        self.output, self.screens = "", {}
         reply = self.call("start", "ready", "failed", **fields)
         assert reply == {"type": "ready"}, reply
-        self.until(lambda: PROMPT.search(self.output))
+        self.until(lambda: self.output if "log" in fields else PROMPT.search(self.output))
 
-    def type(self, keys: str, until: str | re.Pattern[str] = PROMPT) -> str:
+    def type(self, keys: str, until: str | re.Pattern[str] = PROMPT, terminal: int = 0) -> str:
         """Type keys, and return the output up to the next prompt."""
         self.output = ""
-        self.send("input", data=keys)
+        self.send("input", data=keys, terminal=terminal)
         self.until(lambda: re.search(until, self.output[-1000:]))
         return self.output
 

@@ -5,10 +5,11 @@ Without them, a cluster's certificates are empty files, and its API is served ov
 
 from __future__ import annotations
 
-import sys
 from typing import Final
 
-HAS_TLS: Final = sys.platform != "emscripten"
+from podwire.emulator.base.browser_mode import IN_BROWSER
+
+HAS_TLS: Final = not IN_BROWSER
 # The scheme of the API server and the kubelets.
 SCHEME: Final = "https" if HAS_TLS else "http"
 NO_TLS: Final = "TLS is not available in the browser"

@@ -33,6 +33,9 @@ class SSLContext(ssl.SSLContext):
         if Path(certfile).read_bytes():
             _fail()
 
+    def load_verify_locations(self, *_: object, **__: object) -> None:
+        """Accept any authorities unread; CPython, in a replay, would reject an empty file."""
+
 
 def create_default_context(**_: object) -> SSLContext:
     """Return a client's context; its authorities are never needed."""

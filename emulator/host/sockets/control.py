@@ -117,7 +117,10 @@ class ControlServer:
             self._stop_listening = None
         for task in list(self._connections):
             task.cancel()
-        await asyncio.gather(*self._connections, return_exceptions=True)
+        # In a browser, the map's calls run on a loop of their own.
+        loop = asyncio.get_running_loop()
+        own = [task for task in self._connections if task.get_loop() is loop]
+        await asyncio.gather(*own, return_exceptions=True)
 
     async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a connection, also one that another listener has accepted."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
@@ -43,7 +42,7 @@ class Entries:
                     "files, or add --only"
                 )
             source = catalog.read_source(file) if only else read_text_file(file)
-            name = re.sub(r"\W+", "-", Path(file).stem.lower()).strip("-")
+            name = catalog.name_of_file(file)
             if not name:
                 raise UsageError(
                     f"{file}: a lesson is named after its file, so that needs a letter"

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import random
 import sys
-from typing import TYPE_CHECKING, Any, NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import pytest
 
+from podwire.agents import networks
 from podwire.agents.apiserver.proxy import nodeproxy
 from podwire.agents.kubelet.api import server as kubelet_server
 from podwire.agents.node import boot
@@ -16,14 +18,12 @@ from podwire.emulator.base.tls.support import NO_TLS
 from podwire.emulator.learn import catalog
 from podwire.emulator.learn.site.bundle import write_runtime
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
+from tests.support import browser_session, random_session
 from tests.support.effort import is_thorough
 from tests.support.macos.transcript import ON_NODE
 from tests.support.programs import jq_cases
 from tests.support.pyodide import scenarios
-from tests.support.pyodide.node import in_pyodide, needs_node
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from tests.support.pyodide.node import in_pyodide, needs_node, run_script
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
 
@@ -157,6 +157,20 @@ def test_errors_are_the_same_as_on_linux(site: Path) -> None:
     (outputs,) = in_pyodide(site, ["commands", cluster, lines])
     assert outputs == scenarios.commands(cluster, lines)
     assert "Connection refused" in outputs[1]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("network", networks.NAMES)
+def test_a_generated_session_replays_under_cpython(
+    site: Path, tmp_path: Path, network: str
+) -> None:
+    # Pyodide cannot import the tests' package, so the script contains both modules.
+    source = "".join(Path(each.__file__).read_text() for each in (browser_session, random_session))
+    script = tmp_path / "session.py"
+    script.write_text(source.replace("from tests.support.browser_session import Page", ""))
+    log = run_script(site, script, network, "1", "20")
+    transcript = browser_session.replayed_by_command(log.encode())
+    assert transcript.endswith("The output is the same as in the recording.\n")
 
 
 def test_what_the_browser_lacks_is_named_and_the_rest_works(results: Results) -> None:

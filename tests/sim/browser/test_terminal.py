@@ -10,8 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.emulator.browser.completion import Completion
+from podwire.emulator.browser.console import MAX_PENDING_CHARS, MAX_TYPE_AHEAD_CHARS, Console
+from podwire.emulator.browser.core.input_log import Input, Kind
 from podwire.emulator.browser.line_editor import MAX_LINE_CHARS
-from podwire.emulator.browser.terminal import MAX_TYPE_AHEAD_CHARS, Terminal
+from podwire.emulator.browser.terminal import Terminal
 from podwire.emulator.userland.shell.context import Pipe
 
 UP, DOWN, RIGHT, LEFT = (f"\x1b[{final}" for final in "ABCD")
@@ -40,18 +43,49 @@ def screen(output: str, columns: int) -> tuple[dict[tuple[int, int], str], tuple
     return visible, (row + 1, 0) if column >= columns else (row, column)
 
 
+class Wired:
+    """A console and its terminal; as in a run, inputs arrive some time after their keys."""
+
+    def __init__(self) -> None:
+        self.inputs: list[Input] = []
+        self._delivered = 0
+        self.console = Console(lambda: self.terminal.prompt, self._submit, self._complete)
+        self.terminal = Terminal(self.console)
+        self.terminal.stdin = Pipe()
+
+    def _submit(self, kind: Kind, text: str) -> None:
+        self.inputs.append(Input(kind, text))
+
+    @staticmethod
+    def _complete(text: str) -> Completion:
+        return Completion("ne ", ()) if text == "o" else Completion("", ("ten", "two"))
+
+    def deliver(self) -> None:
+        while self._delivered < len(self.inputs):
+            self._delivered += 1
+            self.terminal.receive(self.inputs[self._delivered - 1])
+            self.console.delivered()
+
+    async def prompt(self, text: str) -> None:
+        await self.terminal.request_line(text)
+        self.deliver()
+
+    def type(self, *keys: str) -> None:
+        for each in keys:
+            self.console.type(each)
+            self.deliver()
+
+
 def lines_of(*keys: str) -> list[str]:
     """Return the lines that a shell reads, if all keys are typed before its first prompt."""
 
     async def read() -> list[str]:
-        terminal = Terminal()
-        terminal.stdin = Pipe()
-        for each in keys:
-            terminal.type(each)
+        wired = Wired()
+        wired.type(*keys)
         for _ in range(10):
-            await terminal.request_line("$ ")
-        terminal.stdin.close_write()
-        return (await terminal.stdin.reader.read()).decode().splitlines()
+            await wired.prompt("$ ")
+        wired.terminal.stdin.close_write()
+        return (await wired.terminal.stdin.reader.read()).decode().splitlines()
 
     return asyncio.run(read())
 
@@ -96,15 +130,14 @@ def test_screen_shows_the_line_that_the_shell_receives(
     """A marker typed at the end shows where the editor's cursor was; bytes are output."""
 
     async def edit() -> tuple[str, str]:
-        terminal = Terminal()
-        terminal.stdin = Pipe()
-        terminal.resize(columns)
-        await terminal.request_line(prompt)
+        wired = Wired()
+        wired.console.resize(columns)
+        await wired.prompt(prompt)
         for key in keys:
-            terminal.write(key) if isinstance(key, bytes) else terminal.type(key)
-        output = terminal.take_output()
-        terminal.type("|\r")
-        return output, (await terminal.stdin.reader.readline()).decode()
+            wired.terminal.write(key) if isinstance(key, bytes) else wired.type(key)
+        output = wired.console.take_output()
+        wired.type("|\r")
+        return output, (await wired.terminal.stdin.reader.readline()).decode()
 
     output, line = asyncio.run(edit())
     before, after = line.removesuffix("\n").split("|")
@@ -113,3 +146,36 @@ def test_screen_shows_the_line_that_the_shell_receives(
         screen(before + after, columns)[0],
         screen(before, columns)[1],
     )
+
+
+async def test_tab_completes_a_command_and_a_second_one_lists_the_candidates() -> None:
+    wired = Wired()
+    await wired.prompt("$ ")
+    wired.type("o", "\t", "t", "\t")
+    assert "ten" not in wired.console.take_output()
+    wired.type("\t")
+    assert wired.console.take_output().endswith("one t\r\nten  two\r\n$ one t")
+    wired.type("\r")
+    await wired.prompt("> ")
+    wired.type("o", "\t", "\r")
+    assert wired.inputs == [Input(Kind.COMMAND, "one t"), Input(Kind.LINE, "o\t")]
+
+
+async def test_replayed_lines_wait_for_their_prompt_and_enter_the_history() -> None:
+    wired = Wired()
+    for text in ("first", "second"):
+        wired.terminal.receive(Input(Kind.COMMAND, text))
+    for _ in range(3):
+        await wired.prompt("$ ")
+    assert wired.console.take_output() == "$ first\r\n$ second\r\n$ "
+    wired.type(UP, UP, "\r")
+    assert wired.inputs == [Input(Kind.COMMAND, "first")]
+
+
+def test_output_that_the_page_does_not_take_is_bounded() -> None:
+    console = Console(lambda: None, print, Wired._complete)
+    for number in range(MAX_PENDING_CHARS // 500):
+        console.print(f"{number:1000}")
+    output = console.take_output()
+    assert len(output) <= MAX_PENDING_CHARS
+    assert output.endswith(f" {number}")

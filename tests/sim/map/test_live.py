@@ -276,7 +276,7 @@ def test_the_map_does_not_keep_the_routine_events_of_pods():
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
             await set_scene(cluster)
             api = cluster._api.client
-            objects = WatchedObjects(api, lambda node: None)
+            objects = WatchedObjects(api)
             watch = asyncio.create_task(objects.run("flannel"))
             await objects.has_result.wait()
             watch.cancel()

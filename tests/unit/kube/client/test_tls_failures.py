@@ -62,7 +62,7 @@ async def test_a_rejected_certificate_is_reported_with_its_remedy(
                 await api.raw("GET", "/version")
             evidence = await gather(api, status)
             await check_api_tls(controlplane, str(tmp_path))
-            watched = WatchedObjects(api, lambda node: None)
+            watched = WatchedObjects(api)
             watching = asyncio.create_task(watched.run(""))
             await watched.has_result.wait()
             watching.cancel()

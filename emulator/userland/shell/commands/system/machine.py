@@ -6,9 +6,9 @@ import contextlib
 import datetime
 import os
 import posixpath
-import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.browser_mode import IN_BROWSER
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -81,7 +81,7 @@ def _uptime(ctx: ShellContext, flags: set[str]) -> str:
     up = f"{hours}:{minutes:02}" if hours else f"{minutes} min"
     # As in a container, the load is the host's.
     load = "unknown"
-    if sys.platform != "emscripten":
+    if not IN_BROWSER:
         load = ", ".join(f"{each:.2f}" for each in os.getloadavg())
     return f" {now:%H:%M:%S} up {up},  0 users,  load average: {load}\n"
 

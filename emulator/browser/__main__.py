@@ -1,0 +1,26 @@
+"""The process of ``podwire learn replay``, which behaves like a browser's interpreter."""
+
+from __future__ import annotations
+
+import signal
+import sys
+
+from podwire.emulator.browser.boot import behave_as_in_browser
+
+
+def main() -> int:
+    """Replay the session that the arguments name."""
+    behave_as_in_browser()
+    from podwire.emulator.browser import replay
+
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
+    try:
+        return replay.main(*sys.argv[1:])
+    except KeyboardInterrupt:
+        return 128 + signal.SIGINT
+    except BrokenPipeError:
+        return 128 + signal.SIGPIPE
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""The decisions of a browser's cluster: its input log, and what its computation costs."""

@@ -1,0 +1,35 @@
+"""``podwire learn replay``, with sessions that another process has recorded."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from podwire.agents import networks
+from podwire.emulator.base.browser_mode import AS_IN_BROWSER
+from tests.support.browser_session import replayed_by_command
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
+ROOT = Path(__file__).parents[3]
+
+
+@pytest.mark.parametrize(
+    ("network", "seed"),
+    [
+        ("gossip", 0),
+        *(
+            pytest.param(network, seed, marks=pytest.mark.thorough)
+            for network in networks.NAMES
+            for seed in range(1, 4)
+        ),
+    ],
+)
+def test_other_process_without_the_map_has_the_same_output(network: str, seed: int) -> None:
+    """The recording has no TLS either, whose signatures have random lengths."""
+    recording = (sys.executable, "-X", AS_IN_BROWSER, "-m", "tests.support.random_session")
+    commands = 20 if seed else 6
+    log = subprocess.check_output([*recording, network, str(seed), str(commands)], cwd=ROOT)
+    assert replayed_by_command(log).endswith("The output is the same as in the recording.\n")
