@@ -89,6 +89,7 @@ class Page:
         self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self.requests: list[str] = []
         self.errors: list[str] = []
+        self._has_navigated = asyncio.Event()
 
     async def open(self) -> None:
         """Create the tab."""
@@ -124,6 +125,8 @@ class Page:
 
     def _note(self, method: str, event: Any) -> None:
         match method:
+            case "Page.frameNavigated" if "parentId" not in event["frame"]:
+                self._has_navigated.set()
             case "Network.requestWillBeSent":
                 self.requests.append(event["request"]["url"])
             case "Network.webSocketCreated":
@@ -154,6 +157,12 @@ class Page:
     async def go(self, address: str) -> None:
         """Open an address."""
         await self.call("Page.navigate", url=address)
+
+    async def reload(self) -> None:
+        """Load the page again, and return when the old one is gone."""
+        self._has_navigated.clear()
+        await self.call("Page.reload")
+        await asyncio.wait_for(self._has_navigated.wait(), WAIT_S)
 
     async def begin_with(self, script: str) -> None:
         """Run JavaScript in every page that is opened from now on, before the page's own."""

@@ -21,7 +21,7 @@ PREFIX: Final = "/course/networks/"
 # A start takes about 10 s on an idle machine.
 WAIT_S: Final = 280.0
 MAP: Final = "document.querySelector('iframe').contentDocument"
-SCREEN: Final = "document.querySelector('.xterm-rows').innerText"
+SCREEN: Final = "document.querySelector('.console:not(.behind) .xterm-rows').innerText"
 # The seconds on the cluster's clock.
 ELAPSED: Final = (
     "document.querySelector('#cluster-clock').textContent.split(':').reduce((m, s) => 60 * m + +s)"
@@ -84,7 +84,7 @@ async def open_task(page: Page, name: str) -> None:
 async def run(page: Page, command: str) -> tuple[int, str]:
     """Type a command after what is typed already; return its exit code and the screen's text."""
     number = next(_numbers)
-    await page.click(".xterm-screen")
+    await page.click(".console:not(.behind) .xterm-screen")
     await page.call("Input.insertText", text=f"{command}; echo exit-{number}-$?")
     await page.press("Enter")
     found = await page.until(f"{SCREEN}.match(/exit-{number}-(\\d+)/)", WAIT_S)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ import pytest_asyncio
 
 from podwire.emulator.cli.main import main
 from tests.support.browser import CHROMIUM, browser
+from tests.support.browser_session import replayed_by_command
 from tests.support.effort import is_thorough
 from tests.support.lesson_page import (
     ELAPSED,
@@ -25,6 +27,7 @@ from tests.support.lesson_page import (
     usage,
 )
 from tests.support.lessons import example_with
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -52,6 +55,18 @@ SOLVED = "[...document.querySelectorAll('.card.solved')].map((each) => each.hash
 SOLVING_WORKER = """onmessage = ({ data }) => {
   if (data.type === "start") postMessage({ type: "ready" });
   if (data.type === "check") postMessage({ type: "checked", solved: true, text: %s });
+  if (data.type === "reveal") postMessage({ type: "revealed", what: data.what });
+};"""
+# Collects the text of each terminal from the worker's messages, without the drawing of edits.
+KEEP_OUTPUTS = r"""window.Worker = class extends Worker {
+  constructor(...options) {
+    super(...options);
+    this.addEventListener("message", ({ data: { type, terminal, data } }) => {
+      if (type === "ready") window.outputs = [];
+      const text = type === "output" && data.replace(/\x1b\[\d*[AGJ]| \r(?!\n)/g, "");
+      if (text) outputs[terminal] = (outputs[terminal] ?? "") + text;
+    });
+  }
 };"""
 
 
@@ -82,7 +97,7 @@ async def press_on_map(page: Page, selector: str) -> None:
     await on_map(page, selector, ".dispatchEvent(new MouseEvent('click', { bubbles: true }))")
 
 
-async def solve_overlay(page: Page) -> None:
+async def begin_overlay(page: Page) -> None:
     await on_map(page, FAULT)
     await press_on_map(page, '.picture [data-key="machine/node-1"][tabindex]')
     assert await on_map(page, "#panel-details .selection", ".checkVisibility()") == [True]
@@ -96,10 +111,56 @@ async def solve_overlay(page: Page) -> None:
     await page.click(".commands button", "kubectl exec client -- curl -sS -m 2 http://10.3.0.80")
     assert (await run(page, ""))[0] == 28
     assert await check(page) == "failed"
+    await page.click("#hint")
+    await page.shows("Next hint")
+    await run(page, "kubectl create deployment more --image=nginx --replicas=2")
+    await page.click("#new-terminal")
+    await page.until("document.querySelector('#terminal-2[aria-pressed=true]')")
+    await until_prompt(page)
+    assert "more-" in (await run(page, "k get pods -o wide"))[1]
+    await page.click("#terminal-1")
+
+
+async def finish_overlay(page: Page) -> None:
     await run(page, "podwire exec node-1 -- iptables -I HARDENING -p udp --dport 8472 -j ACCEPT")
     await on_map(page, HEALTHY)
     assert await check(page) == "solved"
     await page.shows("so the node looked healthy")
+
+
+async def state_of(page: Page) -> list[str]:
+    """Return all output of each terminal, and the task's text with its hints and results."""
+    assert await page.evaluate("document.querySelector('#session-notice.bad')") is None
+    task = await page.evaluate("document.querySelector('.task-text').innerText")
+    return [*await page.evaluate("window.outputs"), task]
+
+
+async def open_elsewhere(page: Page, profile: Path) -> None:
+    """Open the link to the page's session in a new profile, and undo the last command there."""
+    await page.click("#copy-link")
+    link = await page.until("document.querySelector('#link').value")
+    async with browser(profile) as other:
+        await other.use_width(1280, 720)
+        await other.begin_with(KEEP_OUTPUTS)
+        await other.go(link)
+        await other.shows("$ kubectl create deployment more", "-j ACCEPT", "New terminal")
+        assert not [url for url in other.requests if url.startswith("blob:")]
+        await other.click("#run-session")
+        await until_prompt(other)
+        assert await state_of(other) == await state_of(page)
+        await other.click("#undo")
+        await until_prompt(other)
+        assert await other.evaluate("document.querySelector('#result').dataset.state") == "failed"
+        assert other.errors == []
+
+
+async def hand_in(page: Page, directory: Path) -> str:
+    """Save the session as a file, and return what ``podwire learn replay`` prints."""
+    await page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(directory))
+    await page.click("#save-file")
+    file = directory / "podwire-overlay.json"
+    await until(file.exists)
+    return await asyncio.to_thread(replayed_by_command, file.read_bytes())
 
 
 async def solve_services(page: Page) -> None:
@@ -181,11 +242,26 @@ async def use_playground(page: Page) -> None:
     await page.until(f"{ELAPSED} >= {seconds + 60}", 30)
 
 
-async def test_a_learner_solves_several_lessons(page: Page, server: Server) -> None:
+async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
+    page: Page, server: Server, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    await page.begin_with(KEEP_OUTPUTS)
     await page.go(server.url)
     await page.click(".card[href='#overlay']")
     await until_prompt(page)
-    await solve_overlay(page)
+    await begin_overlay(page)
+    before = await state_of(page)
+    await page.reload()
+    await until_prompt(page)
+    assert await state_of(page) == before
+    await page.click("#terminal-1")
+    await finish_overlay(page)
+    await open_elsewhere(page, tmp_path_factory.mktemp("profile"))
+    transcript = await hand_in(page, tmp_path_factory.mktemp("downloads"))
+    assert "The output is the same as in the recording." in transcript
+    assert "Hints: 1." in transcript
+    assert transcript.endswith("Verdict: solved\n")
+
     await page.click("#result a")
     await page.until("document.title.includes('Service')")
     await until_prompt(page)
@@ -203,9 +279,8 @@ async def test_a_learner_solves_several_lessons(page: Page, server: Server) -> N
     assert 5e6 < sum(server.sizes.values()) <= 20e6
 
     await page.click(".brand")
-    await page.evaluate("window.isOld = true")
-    await page.call("Page.reload")
-    await page.until("!window.isOld && document.querySelector('.card')")
+    await page.reload()
+    await page.until("document.querySelector('.card')")
     assert await page.evaluate(SOLVED) == solved
     assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
     # The policy reports a blocked request here, also one of the worker.

@@ -73,8 +73,14 @@ export class Feedback {
     this.element.replaceChildren();
     setText(this.#check, part?.goals.length ? "Check" : "Next step");
     setText(this.#hint, "Hint");
-    this.#check.disabled = !(part && this.#isRunning);
-    this.#hint.disabled = !part?.hints.length;
+    this.#enableButtons();
+  }
+
+  /** The cluster records each click, so the buttons work only while it runs. */
+  #enableButtons() {
+    const part = this.#isRunning ? this.#part : undefined;
+    this.#check.disabled = !part;
+    this.#hint.disabled = !part || this.#hintsShown === part.hints.length;
     this.#solution.disabled = !part?.solution.length;
   }
 
@@ -88,7 +94,7 @@ export class Feedback {
 
   onRunning(isRunning) {
     this.#isRunning = isRunning;
-    this.#check.disabled = !(this.#part && isRunning);
+    this.#enableButtons();
     if (this.#result.dataset.state === "checking") this.#result.remove();
   }
 

@@ -9,6 +9,7 @@ import { Terminal } from "./xterm/xterm.js";
 const SCROLLBACK_LINES = 5000;
 // Ctrl+K and Ctrl+U.
 const ERASE_LINE = "\x0b\x15";
+const INTERRUPT = "\x03";
 
 /**
  * @param {(data: string) => void} onInput
@@ -28,7 +29,12 @@ export function terminalView(onInput, onResize) {
   });
   const fit = new FitAddon();
   terminal.loadAddon(fit);
-  terminal.onData(onInput);
+  // Whether the shell has the first lines of a clicked command, and waits for its last one.
+  let isIncomplete = false;
+  terminal.onData((data) => {
+    if (data.includes("\r") || data.includes(INTERRUPT)) isIncomplete = false;
+    onInput(data);
+  });
   const reportSize = () => onResize({ columns: terminal.cols, rows: terminal.rows });
   terminal.onResize(reportSize);
   // The browser handles Ctrl+V, Ctrl+C while text is selected, and Tab with Shift or after Escape.
@@ -40,22 +46,35 @@ export function terminalView(onInput, onResize) {
     return !(isClipboard || isLeaving);
   });
   screen.addEventListener("copy", () => setTimeout(() => terminal.clearSelection()));
-  new ResizeObserver(() => {
+  let wantsFocus = false;
+  const focus = () => {
+    wantsFocus = !terminal.textarea;
+    terminal.textarea?.focus({ preventScroll: true });
+  };
+  const observer = new ResizeObserver(() => {
     if (!screen.clientHeight) return;
     if (!terminal.element) terminal.open(screen);
     fit.fit();
-  }).observe(screen);
+    if (wantsFocus) focus();
+  });
+  observer.observe(screen);
   return {
     element,
     reportSize,
     write: (data) => terminal.write(data),
     // Unlike reset(), this takes effect after the output that is still queued.
     reset: () => terminal.write("\x1bc"),
-    focus: () => terminal.textarea?.focus({ preventScroll: true }),
+    focus,
+    remove() {
+      observer.disconnect();
+      terminal.dispose();
+      element.remove();
+    },
     /** Replaces the line that is being typed, and does not press Enter. */
     type(text) {
-      onInput(ERASE_LINE);
+      onInput(isIncomplete ? INTERRUPT : ERASE_LINE);
       terminal.paste(text);
+      isIncomplete = text.includes("\n");
       terminal.focus();
     },
   };

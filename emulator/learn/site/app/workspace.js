@@ -1,62 +1,90 @@
-// The task, the terminal and the map of the running cluster.
+// The task, the terminals and the map of the running cluster.
 
+import { clockText } from "./clock.js";
 import { Cluster } from "./cluster.js";
 import { openEditor } from "./editor.js";
 import { h, setText } from "./map/view/elements.js";
 import { splitter } from "./splitter.js";
-import { terminalView } from "./terminal.js";
+import { Terminals } from "./terminals.js";
 
-const twoDigits = (number) => String(Math.floor(number)).padStart(2, "0");
+const button = (id, text, title, onclick) =>
+  h("button", { type: "button", id, title, onclick }, text);
 
 export class Workspace {
-  #name = "";
+  // Identifies the task that runs, with the link that it came from.
+  key = "";
+  /** @type {(actions: import("./task.js").Actions) => import("./task.js").Task} */
+  #createTask = () => /** @type {any} */ (null);
   /** @type {import("./task.js").Task | null} */
   #task = null;
+  /** @type {import("./recording.js").Recording} */
+  #recording = /** @type {any} */ (null);
+  // Whether the log has something to undo, and whether the cluster has inputs that the log lacks.
+  #canUndo = false;
+  #isLogFull = false;
   #closeEditor = () => {};
   #cluster = new Cluster({
     progress: (message) => this.#showProgress(message),
     ready: () => this.#showCluster(),
     failed: ({ text }) => this.#showFailure(text),
-    output: ({ data }) => this.#terminal.write(data),
+    log: ({ log, canUndo }) => {
+      this.#recording.replace(log);
+      this.#logChanged(canUndo);
+    },
+    recorded: ({ input, canUndo }) => {
+      this.#recording.add(input);
+      this.#logChanged(this.#canUndo || canUndo);
+    },
+    "end-of-log": ({ end }) => this.#recording.setEnd(end),
+    unrecorded: () => this.#showFullLog(),
+    diverged: ({ text }) => this.#notify("bad", `${text} All inputs were replayed, and are kept.`),
+    output: ({ terminal, data }) => this.#terminals.write(terminal, data),
+    opened: ({ terminal }) => this.#terminals.opened(terminal),
+    closed: ({ terminal }) => this.#terminals.closed(terminal),
     checked: (result) => this.#task?.onChecked?.(result),
-    clock: ({ seconds }) => this.#showClock(seconds),
+    revealed: (message) => this.#task?.onRevealed?.(message),
+    clock: ({ seconds }) => setText(this.#clock, clockText(seconds)),
+    paused: ({ isPaused }) => this.#showPause(isPaused),
     edit: (file) => {
       this.#closeEditor = openEditor(file, (text) => this.#cluster.send("edited", { text }));
     },
+    edited: () => this.#closeEditor(),
     skipped: () => (this.#skip.disabled = false),
   });
-  #terminal = terminalView(
-    (data) => this.#cluster.send("input", { data }),
-    (size) => this.#cluster.send("resize", size),
-  );
+  #terminals = new Terminals((type, fields) => this.#cluster.send(type, fields));
   #text = h("div", { class: "task-text", tabindex: 0, role: "region", "aria-label": "Task" });
   #buttons = h("div", { class: "task-buttons" });
   #map = h("section", { class: "map-pane", "aria-label": "Map" });
   #step = h("p", { role: "status" });
   #progress = h("progress", { "aria-label": "Loading" });
+  #notice = h("div", { id: "session-notice", role: "status", hidden: true });
   #clock = h("span", {
     id: "cluster-clock",
     role: "timer",
     title: "The cluster's time since the start",
   });
-  #skip = h(
-    "button",
-    { type: "button", id: "skip", onclick: () => this.#skipMinute() },
-    "Skip a minute",
+  #skip = button("skip", "Skip a minute", "Advance the cluster's clock", () => this.#skipMinute());
+  #undo = button("undo", "Undo", "Return to before the last command or restart", () =>
+    this.#undoLast(),
+  );
+  #link = button("copy-link", "Copy link", "Copy a link to this cluster", () => this.#copyLink());
+  #save = button("save-file", "Save file", "Save this session, to keep it or hand it in", () =>
+    this.#recording.download(),
   );
 
   constructor() {
-    const restart = h(
-      "button",
-      { type: "button", id: "restart", onclick: () => this.#start() },
-      "Restart",
-    );
-    this.controls = h("div", { class: "controls" }, this.#clock, this.#skip, restart);
+    const restart = button("restart", "Restart", "Begin again with a new cluster", () => {
+      this.#recording.restart();
+      this.#start();
+    });
+    const buttons = [this.#skip, this.#undo, restart, this.#link, this.#save];
+    this.controls = h("div", { class: "controls" }, this.#clock, buttons);
     const column = h("div", { class: "column" });
+    const footer = h("div", { class: "task-footer" }, this.#buttons, this.#terminals.tabs);
     column.append(
-      h("div", { class: "task" }, this.#text, this.#buttons),
+      h("div", { class: "task" }, this.#notice, this.#text, footer),
       splitter(column, "horizontal", "Height of the task", 52),
-      this.#terminal.element,
+      this.#terminals.element,
     );
     this.element = h("main", { class: "workspace" });
     this.element.append(
@@ -64,39 +92,105 @@ export class Workspace {
       splitter(this.element, "vertical", "Width of the task", 47),
       this.#map,
     );
+    document.addEventListener("visibilitychange", () => this.#recording?.save());
+    addEventListener("pagehide", () => this.#recording?.save());
+    addEventListener("beforeunload", (event) => {
+      if (this.#recording?.isUnsaved || this.#isLogFull) event.preventDefault();
+    });
   }
 
-  /** Starts a task, unless it is the current one; returns its title. */
-  open(name, createTask) {
-    if (this.#task && name === this.#name) return this.#task.title;
-    const task = createTask({
-      type: this.#terminal.type,
+  /** Starts a task in place of the current one, and replays its recording. */
+  open(key, createTask, recording) {
+    this.#recording?.save();
+    [this.key, this.#createTask, this.#recording] = [key, createTask, recording];
+    this.#start();
+  }
+
+  /** Starts the cluster. The task is new, because the replay's messages restore its state. */
+  #start(undo = false) {
+    const task = this.#createTask({
+      type: (command) => this.#terminals.view.type(command),
       check: () => this.#cluster.send("check"),
-      reveal: (what) => this.#task?.onRevealed?.({ what }),
+      reveal: (what) => this.#cluster.send("reveal", { what }),
     });
-    [this.#name, this.#task] = [name, task];
+    [this.#task, this.#isLogFull] = [task, false];
     this.#text.replaceChildren(task.text);
     this.#text.scrollTo(0, 0);
     this.#buttons.replaceChildren(...task.buttons);
-    this.#start();
-    return task.title;
-  }
-
-  #start() {
+    this.#notice.hidden = true;
     this.#setState("starting");
-    this.#terminal.reset();
-    this.#showClock(0);
+    this.#terminals.reset();
+    setText(this.#clock, clockText(0));
     this.#showProgress({ text: "Starting…" });
     const note = h("p", { class: "soft" }, "The whole cluster runs in this tab.");
     this.#map.replaceChildren(h("div", { class: "loading" }, this.#step, this.#progress, note));
-    this.#cluster.start(this.#task?.start);
+    const { log } = this.#recording;
+    this.#cluster.start({ ...task.start, ...(log && { log, undo }) });
   }
 
   #setState(state) {
     this.element.dataset.state = state;
     this.#closeEditor();
-    this.#skip.disabled = state !== "running";
+    this.#skip.disabled = this.#link.disabled = state !== "running";
+    this.#save.disabled = !this.#recording.log;
+    // If a replay fails or does not end, undoing may remove the input that causes that.
+    this.#canUndo = Boolean(this.#recording.log?.inputs?.length);
+    this.#undo.disabled = !this.#hasUndo();
     this.#task?.onRunning?.(state === "running");
+  }
+
+  #hasUndo() {
+    return this.#canUndo || this.#recording.canUndoRestart;
+  }
+
+  #logChanged(canUndo) {
+    this.#canUndo = canUndo;
+    this.#undo.disabled = !this.#hasUndo();
+    this.#save.disabled = false;
+    if (!this.#recording.isUnsaved) return;
+    this.#notify("bad", "This browser cannot store the session. Use “Save file” before you leave.");
+  }
+
+  #undoLast() {
+    if (!this.#canUndo) this.#recording.undoRestart();
+    this.#start(this.#canUndo);
+  }
+
+  async #copyLink() {
+    let link;
+    try {
+      link = await this.#recording.link();
+    } catch (error) {
+      return this.#notify("bad", error.message);
+    }
+    const field = h("input", { id: "link", readonly: true, value: link, "aria-label": "Link" });
+    try {
+      await navigator.clipboard.writeText(link);
+      this.#notify("", "The link is copied. It contains all that you typed.", field);
+    } catch {
+      this.#notify("", "Copy this link. It contains all that you typed.", field);
+      field.select();
+    }
+  }
+
+  /** Shows a message above the task, until it is closed or replaced. */
+  #notify(tone, text, ...more) {
+    const close = button("close-notice", "Close", "", () => (this.#notice.hidden = true));
+    this.#notice.className = `notice ${tone}`;
+    this.#notice.replaceChildren(h("span", {}, text), ...more, close);
+    this.#notice.hidden = false;
+  }
+
+  #showFullLog() {
+    if (this.#isLogFull) return;
+    this.#isLogFull = true;
+    this.#notify("bad", "The session is too long to record more. A reload returns to this point.");
+  }
+
+  #showPause(isPaused) {
+    this.#notice.hidden = true;
+    const resume = button("resume", "Resume", "", () => this.#cluster.send("resume"));
+    if (isPaused) this.#notify("", "The cluster is paused, because nobody is using it.", resume);
   }
 
   /** @param {{text: string, done?: number, total?: number}} progress */
@@ -108,33 +202,31 @@ export class Workspace {
 
   #showCluster() {
     this.#setState("running");
-    this.#terminal.reportSize();
+    this.#terminals.view.reportSize();
     // The frame's scripts read these two properties.
     const link = { cluster: this.#cluster, isLesson: Boolean(this.#task?.onChecked) };
     this.#map.replaceChildren(
       Object.assign(h("iframe", { title: "Map", src: "map/index.html" }), link),
     );
-    this.#terminal.focus();
+    this.#terminals.view.focus();
   }
 
   #showFailure(text) {
     this.#setState("failed");
-    const advice = h("p", {}, "Press Restart to try again.");
+    const advice = this.#recording.log
+      ? "Your session is kept: a reload tries it again, and Restart begins a new one."
+      : "Press Restart to try again.";
     const parts = [
       h("h2", {}, "The cluster is not running"),
       h("p", { class: "notice bad" }, text),
-      advice,
+      h("p", {}, advice),
     ];
     this.#map.replaceChildren(h("div", { class: "loading", role: "alert" }, parts));
-  }
-
-  #showClock(seconds) {
-    setText(this.#clock, `${twoDigits(seconds / 60)}:${twoDigits(seconds % 60)}`);
   }
 
   #skipMinute() {
     this.#skip.disabled = true;
     this.#cluster.send("skip");
-    this.#terminal.focus();
+    this.#terminals.view.focus();
   }
 }
