@@ -81,6 +81,7 @@ nav:
       - incidents.md
       - compare.md
       - lessons.md
+      - browser.md
       - writing-lessons.md
   - Test:
       - reach.md
