@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core.generators import run as made
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import parse
+from podwire.emulator.userland.shell.commands.kubectl.core.generators import run as made
 from podwire.emulator.userland.shell.commands.kubectl.verbs.run import VERB
 
 
