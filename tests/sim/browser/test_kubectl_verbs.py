@@ -32,7 +32,7 @@ def page() -> Iterator[Page]:
         ("events --for pod/web", 0, "Pod/web   Started container web"),
         ("auth whoami --as=jane --as-group=a", 0, "jane\nGroups      [a system:authenticated]"),
         ("auth can-i get pods --as-group=a", 1, "--as-group requires --as"),
-        ("auth can-i get pods --as=jane", 0, "Warning: this cluster runs without RBAC"),
+        ("auth can-i get pods --as=jane", 1, "\nno\n"),
         ("events -n empty -o nosuch", 1, "unable to match a printer"),
         ("auth reconcile", 1, "reconcile"),
         ("create cm new --dry-run=client -o yaml | kubectl diff -f -", 1, "\n+  name: new\n"),
@@ -61,7 +61,7 @@ def test_debug_opens_a_shell_that_sees_the_target(page: Page) -> None:
 
 
 def test_debug_reports_why_it_waits_and_events_can_be_watched(page: Page) -> None:
-    page.type("kubectl debug -it web --image=nosuch -c lost\r", "entry point podwire.images")
+    page.type("kubectl debug -it web --image=nosuch -c lost\r", "pull access denied.*\n")
     assert "Warning: container lost: " in page.output
     page.type("\x03")
     page.type("kubectl events -w --types=Warning --for pod/web\r", r"\(x2 over \d+s\) +Warning")

@@ -17,6 +17,7 @@ import { Steps } from "./steps.js";
  * @property {{name: string, lesson: string} | {network: string}} start What the worker starts.
  * @property {HTMLElement} text
  * @property {HTMLElement[]} buttons
+ * @property {boolean} [hidesCauses] Whether the map would give away the answer.
  * @property {(isRunning: boolean) => void} [onRunning]
  * @property {(result: {solved: boolean, text: string, step?: number}) => void} [onChecked]
  * @property {(message: {what: string}) => void} [onRevealed]
@@ -67,6 +68,7 @@ export function lessonTask(lesson, next, actions) {
       feedback.element,
     ),
     buttons: feedback.buttons,
+    hidesCauses: !steps,
     onRunning: (isRunning) => feedback.onRunning(isRunning),
     onRevealed: (message) => feedback.onRevealed(message),
     onChecked({ solved, text, step = 0 }) {

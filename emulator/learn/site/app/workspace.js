@@ -204,7 +204,7 @@ export class Workspace {
     this.#setState("running");
     this.#terminals.view.reportSize();
     // The frame's scripts read these two properties.
-    const link = { cluster: this.#cluster, isLesson: Boolean(this.#task?.onChecked) };
+    const link = { cluster: this.#cluster, hidesCauses: Boolean(this.#task?.hidesCauses) };
     this.#map.replaceChildren(
       Object.assign(h("iframe", { title: "Map", src: "map/index.html" }), link),
     );

@@ -15,7 +15,7 @@ if (frameElement) {
   removal.signal.addEventListener("abort", () => themes.disconnect());
   addEventListener("pagehide", ({ persisted }) => persisted || removal.abort());
   copyTheme();
-  const hidesCauses = Boolean(/** @type {any} */ (frameElement).isLesson);
+  const hidesCauses = Boolean(/** @type {any} */ (frameElement).hidesCauses);
   const map = new MapPage(new AbortController().signal, { fitsPane: true, hidesCauses }).element;
   collapsePanel(map);
   restWithoutInput(map, removal.signal);
