@@ -12,14 +12,15 @@ from podwire.emulator.testing.instances.errors import failure_of, warn
 from podwire.emulator.testing.plugin.forks import NO_REPLAY, forks_of, prepare
 from podwire.emulator.testing.plugin.regression import replay_files, run_with_schedules
 from podwire.emulator.testing.plugin.replay import files_of_marker, plan_of, replay_of
-from podwire.emulator.testing.search.explorer import explore, unconfirmed
+from podwire.emulator.testing.search.explorer import explore
 from podwire.emulator.testing.search.reproduction import with_anchors
+from podwire.emulator.testing.search.result import unconfirmed
 from podwire.emulator.testing.search.tally import Tally
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.plugin.virtual import VirtualTest
-    from podwire.emulator.testing.search.explorer import Result
+    from podwire.emulator.testing.search.result import Result
 
 
 def run_or_search(test: VirtualTest) -> None:

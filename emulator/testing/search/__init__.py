@@ -11,8 +11,9 @@ One ``chaos()`` block, with or without a search:
 
 A search (``explore=N``) runs a test many times:
 
-- ``explorer`` runs it without faults and then as ``core/guide`` chooses, and shrinks the first
-  failure.  ``runs`` defines the input and the outcome of one run.
+- ``explorer`` runs it without faults and then as ``core/guide`` chooses, and ``shrinking``
+  simplifies the first failure.  ``runs`` defines the input and the outcome of one run, ``result``
+  that of the search, and ``mode`` what depends on the kind of time.
 - ``lines`` reports the lines that a run executes; ``sites`` records them and reacts with faults.
 - The result is a ``replay_file`` or, if all runs pass, a ``tally``.
 

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.emulator.testing.search.core.guide import Choice
 from podwire.emulator.testing.search.core.neighbors import Neighbor, forbidden, neighbors
 from podwire.emulator.testing.search.core.steps import in_order
-from podwire.emulator.testing.search.explorer import real_limit_s, virtual_limit_s, with_teardown
+from podwire.emulator.testing.search.explorer import real_limit_s, virtual_limit_s
 from podwire.emulator.testing.search.runs import Outcome, Run
+from podwire.emulator.testing.search.shrinking import with_teardown
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:

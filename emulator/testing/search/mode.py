@@ -1,0 +1,39 @@
+"""What differs between a search in virtual time and one in real time; they share one loop."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Iterable
+
+    from podwire.emulator.testing.search.result import Result
+    from podwire.emulator.testing.search.runs import Outcome, Run
+    from podwire.emulator.testing.search.workers import Died
+
+
+class Pool(Protocol):
+    """Executes the runs of a search; ``Workers`` documents the members."""
+
+    limit_s: float
+
+    def results(
+        self,
+        jobs: Iterable[Run],
+        needs: Callable[[int], int] = ...,
+        replacement: Callable[[Run, Outcome | Died], Run | None] = ...,
+    ) -> Generator[tuple[Run, Outcome | Died]]:
+        """Yield each run with its outcome, in order; later runs may already have begun."""
+
+    def restore_output(self) -> list[str]:
+        """Restore the files that runs seemed only to write, and return their paths."""
+
+
+class Mode(NamedTuple):
+    """The time limits of a search, and how it treats a failure."""
+
+    # The limit of the run without faults, and that of the others for the length of that run.
+    first_limit_s: int
+    later_limit_s: Callable[[float], int]
+    # Confirms and shrinks a failure.  It receives the run without faults, and the failed run.
+    conclude: Callable[[Pool, Run, Result], Result]
