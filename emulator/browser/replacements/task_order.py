@@ -2,10 +2,11 @@
 
 A session that a browser's Python has recorded must replay under the one that a teacher has.  Any
 difference in the order of two requests changes the random numbers after it, such as the name of a
-pod, and a command with the old name then fails.  The versions differ in two places:
+pod, and a command with the old name then fails.  The versions differ in these places:
 
 - Since 3.12, aiohttp starts its tasks eagerly.  Here it never does.
 - Before 3.12, ``asyncio.wait_for`` runs its argument in a task of its own.  Here it never does.
+- Since 3.12, ``asyncio.gather`` takes a finished future's result immediately.  Here it gets none.
 """
 
 from __future__ import annotations
@@ -37,8 +38,16 @@ async def _wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
         return await awaitable
 
 
+def _gather(*awaitables: Awaitable[Any], return_exceptions: bool = False) -> asyncio.Future[Any]:
+    pending = (
+        _wait_for(each, None) if asyncio.isfuture(each) and each.done() else each
+        for each in awaitables
+    )
+    return asyncio.tasks.gather(*pending, return_exceptions=return_exceptions)
+
+
 def install() -> None:
     """Change asyncio and aiohttp, in an interpreter that runs nothing but sessions."""
     for name in _EAGER_MODULES:
         vars(importlib.import_module(f"aiohttp.{name}"))["sys"] = _OldestSys()
-    vars(asyncio)["wait_for"] = _wait_for
+    vars(asyncio).update(wait_for=_wait_for, gather=_gather)

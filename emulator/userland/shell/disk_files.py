@@ -121,7 +121,8 @@ class DiskFiles:
 
     def _stamp(self, path: str) -> None:
         if self._virtual_clock is not None:
-            self.set_mtime(path, self._virtual_clock.time())
+            # Whole seconds, because file systems differ in their precision.
+            self.set_mtime(path, int(self._virtual_clock.time()))
 
     def remove_dir(self, path: str) -> None:
         """Remove an empty directory."""

@@ -194,6 +194,9 @@ async def watch_without_input(page: Page) -> None:
 
 async def solve_gossip(page: Page) -> None:
     await on_map(page, FAULT)
+    # The dropped probes are a cause, and nothing else moves.
+    await press_on_map(page, "#tab-status")
+    await press_on_map(page, "#panel-status .cover button")
     await watch_without_input(page)
     assert "failed" in (await run(page, "podwire exec node-0 -- serf members"))[1]
     assert await check(page) == "failed"
