@@ -43,6 +43,7 @@ _SUMMARIES: Final = {
     "podwire_replay": "podwire: replay",
     "podwire_explore": "podwire: fault search",
 }
+_LONG_SEARCH_OPTIONS: Final = ("time-budget", "seed", "shard", "spread", "summary", "guide")
 # What gives a test a cluster.
 _FIXTURES: Final = frozenset(("podwire_cluster", "podwire_shared"))
 # Markers of tests that a plugin for asynchronous ones runs.
@@ -95,6 +96,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         type=int,
         help="try N seeds in each test whose marker has explore=, instead of the marker's number",
     )
+    _add_long_search_options(parser, group)
     group.addoption(
         "--podwire-replay",
         metavar="FILE",
@@ -114,6 +116,43 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _add_long_search_options(parser: pytest.Parser, group: Any) -> None:
+    group.addoption(
+        "--podwire-time-budget",
+        metavar="DURATION",
+        help="search each test whose marker has explore= for this long, such as 90s or 2h, instead "
+        "of for the marker's number of runs; shrinking a failure takes additional time",
+    )
+    group.addoption(
+        "--podwire-seed",
+        metavar="SEED",
+        help="search with this integer instead of the marker's seed; `random` prints a new one",
+    )
+    group.addoption(
+        "--podwire-shard",
+        metavar="I/N",
+        help="do only part I of N of each search, counted from 1",
+    )
+    group.addoption(
+        "--podwire-spread",
+        action="store_true",
+        help="divide each search among all workers of pytest-xdist",
+    )
+    group.addoption(
+        "--podwire-summary",
+        metavar="FILE",
+        help="write the runs, faults and labels of all searches to this file, as JSON",
+    )
+    group.addoption(
+        "--podwire-guide",
+        metavar="PACKAGE",
+        action="append",
+        help="let the lines of this installed package guide searches in virtual time; repeatable, "
+        "and adds to the ini setting `podwire_guide`",
+    )
+    parser.addini("podwire_guide", "installed packages whose lines guide searches", type="args")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and apply the options that concern the whole run."""
     config.addinivalue_line("markers", MARKER)
@@ -123,6 +162,11 @@ def pytest_configure(config: pytest.Config) -> None:
         from podwire.emulator.testing.plugin.replay import replay_of
 
         replay_of(config)  # validates the file
+    values = [config.getoption(f"--podwire-{name}") for name in _LONG_SEARCH_OPTIONS]
+    if any(value not in (None, False) for value in values):
+        from podwire.emulator.testing.plugin.long_searches import configure
+
+        configure(config)
     if config.getoption("--podwire-kubernetes"):
         from podwire.emulator.testing.plugin.kubernetes_option import apply_option
 
@@ -165,6 +209,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         from podwire.emulator.testing.plugin.replay import select
 
         select(config, items)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_logreport(report: Any) -> None:
+    """In xdist's controller, save the replay file of a worker, which may have another disk."""
+    if hasattr(report, "podwire_replay_file") and hasattr(report, "node"):
+        from podwire.emulator.testing.plugin.replay import receive
+
+        receive(report.node.config, report)
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

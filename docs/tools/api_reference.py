@@ -332,6 +332,9 @@ class _Options:
     def getgroup(self, *_: str) -> _Options:
         return self
 
+    def addini(self, *_: str, **__: object) -> None:
+        """The help of the corresponding option names the setting."""
+
     def addoption(self, name: str, *, help: str, metavar: str = "", **_: object) -> None:
         self.rows.append((md.code(f"{name} {metavar}".strip()), md.sentence(md.from_plain(help))))
 

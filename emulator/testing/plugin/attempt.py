@@ -41,8 +41,13 @@ class Attempt:
         fork: Callable[[], Run],
         may_share_setup: bool,
         shared_files: SharedFiles,
+        packages: Sequence[str] = (),
     ) -> None:
-        """Runs may share the code before their first block only if they have one seed for it."""
+        """Runs may share the code before their first block only if they have one seed for it.
+
+        ``packages`` are the paths of the installed packages whose lines runs report.
+        """
+        self._packages = packages
         self._may_share_setup = may_share_setup
         self._test, self._roots, self._fork = test, roots, fork
         # The cluster lives until the process ends.
@@ -57,7 +62,7 @@ class Attempt:
         """Return only in the forks."""
         test, labels = self._test, dict[str, bool]()
         TABLES.append(labels)
-        lines.watch(self._simulation)
+        lines.watch(self._simulation, self._packages)
         test.before_test, test.before_first_block = self._observe_setup, self._share_setup
         test.follow(plan := ChaosPlan())
         self._fork_for_each_run()

@@ -4,23 +4,42 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+import time
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from podwire.emulator.testing.instances.errors import failure_of, warn
+from podwire.emulator.testing.plugin import long_searches
 from podwire.emulator.testing.plugin.forks import NO_REPLAY, forks_of, prepare
 from podwire.emulator.testing.plugin.regression import replay_files, run_with_schedules
 from podwire.emulator.testing.plugin.replay import files_of_marker, plan_of, replay_of
-from podwire.emulator.testing.search.explorer import explore
+from podwire.emulator.testing.plugin.search_options import (
+    from_controller,
+    guiding_paths,
+    options_of,
+)
+from podwire.emulator.testing.plugin.spreading import id_of_test, part_of
+from podwire.emulator.testing.search.core.shards import Shard
+from podwire.emulator.testing.search.explorer import VIRTUAL_TIME, explore
+from podwire.emulator.testing.search.extent import Extent
 from podwire.emulator.testing.search.reproduction import with_anchors
 from podwire.emulator.testing.search.result import unconfirmed
+from podwire.emulator.testing.search.summary import Entry
 from podwire.emulator.testing.search.tally import Tally
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.testing.plugin.marker import Settings
     from podwire.emulator.testing.plugin.virtual import VirtualTest
+    from podwire.emulator.testing.search.mode import Mode, Pool
     from podwire.emulator.testing.search.result import Result
+
+# The guide lets so many runs begin as soon as the run without faults has ended.
+FIRST_PARALLEL_RUNS: Final = 2
+PUBLISH_EVERY_S: Final = 1
 
 
 def run_or_search(test: VirtualTest) -> None:
@@ -34,21 +53,20 @@ def run_or_search(test: VirtualTest) -> None:
     elif file is not None:
         replay_files(test, [file], is_last_step=True)
     elif "explore" in options:
-        replay_files(test, files_of_marker(test.item, test.settings), is_last_step=False)
-        _search(test, config.getoption("--podwire-explore") or options["explore"])
+        if part_of(test.item).remainder == 0:  # one worker is enough for these
+            replay_files(test, files_of_marker(test.item, test.settings), is_last_step=False)
+        _search(test)
     elif options.get("replay"):
         replay_files(test, files_of_marker(test.item, test.settings), is_last_step=True)
     else:
         run_with_schedules(test)
 
 
-def _search(test: VirtualTest, count: int) -> None:
-    """Search in ``count`` runs; raises the simplest failure."""
+def _search(test: VirtualTest) -> None:
+    """Search in virtual time; raises the simplest failure."""
     __tracebackhide__ = True
-    result = _explore(test, count)
+    result = _explore(test)
     test.summary, run, outcome = result.summary, result.run, result.outcome
-    if not getattr(outcome, "is_skipped", False):
-        test.item.user_properties.append(("podwire_explore", result.summary))
     if run is None or outcome is None:
         for text in result.served_errors:
             warn(text)
@@ -72,15 +90,89 @@ def _search(test: VirtualTest, count: int) -> None:
     pytest.fail(f"{NO_REPLAY}\n\n{outcome.traceback}", pytrace=False)
 
 
-def _explore(test: VirtualTest, count: int) -> Result:
-    limit_s = test.settings.options.get("time_limit")
-    progress = functools.partial(_show_progress, test.item.config)
-    tally = Tally(test.item.module.__file__, test.item.originalname)
-    with forks_of(test, may_share_setup=True) as workers:
-        result = explore(workers, test.settings.seed, count, limit_s, tally, progress)
+def _explore(test: VirtualTest) -> Result:
+    packages = guiding_paths(test.item.config)
+    with forks_of(test, may_share_setup=True, packages=packages) as workers:
+        workers.on_state = functools.partial(_check_own_files, test.item)
+        workers.prepare(FIRST_PARALLEL_RUNS)
+        result = search(test.item, test.settings, workers, VIRTUAL_TIME)
         if result.run is None or not result.replays or isinstance(result.outcome, Died):
             return result
         return result._replace(run=with_anchors(workers, result.run))
+
+
+def _check_own_files(item: pytest.Item, paths: Sequence[str]) -> None:
+    """Reject files with state if other workers run the same test in the same directory."""
+    is_spread = part_of(item).total > 1
+    if paths and is_spread and from_controller(item.config)["workers_in_directory"] > 1:
+        raise pytest.UsageError(
+            f"--podwire-spread: the test keeps state in {paths[0]}, which the workers would share; "
+            "use tmp_path, or keep the test on one worker with @pytest.mark.xdist_group"
+        )
+
+
+def search(item: pytest.Function, settings: Settings, pool: Pool, mode: Mode) -> Result:
+    """Search in either kind of time, as the marker and the options say, and record the summary."""
+    tally = Tally(item.module.__file__, item.originalname)
+    recorder = _Recorder(item, settings, tally)
+    progress = functools.partial(_show_progress, item.config)
+    limit_s = settings.options.get("time_limit")
+    try:
+        result = explore(pool, _extent_of(item, settings), limit_s, tally, progress, mode)
+    except BaseException as error:
+        recorder.publish(
+            "interrupted" if isinstance(error, KeyboardInterrupt) else "error", tally.failure
+        )
+        raise
+    if getattr(result.outcome, "is_skipped", False):
+        recorder.publish("skipped")
+        return result
+    item.user_properties.append(("podwire_explore", result.summary))
+    recorder.publish("passed", failure="" if result.run is None else result.summary)
+    return result
+
+
+def _extent_of(item: pytest.Item, settings: Settings) -> Extent:
+    options = options_of(item.config)
+    runs = item.config.getoption("--podwire-explore")
+    if runs is None and options.budget_s is None:
+        runs = settings.options["explore"]
+    shard = (options.shard or Shard()).divided(part_of(item))
+    return Extent(settings.seed, runs, options.budget_s, shard)
+
+
+class _Recorder:
+    """Keeps the summary's entry of a search current, in case its process is interrupted."""
+
+    def __init__(self, item: pytest.Item, settings: Settings, tally: Tally) -> None:
+        self._item, self._settings, self._tally = item, settings, tally
+        self._began_at = self._published_at = time.monotonic()
+        tally.on_change = self._on_run
+        self.publish("interrupted")
+
+    def _on_run(self) -> None:
+        if self._tally.failure or time.monotonic() >= self._published_at + PUBLISH_EVERY_S:
+            self.publish("interrupted", self._tally.failure)
+
+    def publish(self, result: str, failure: str = "") -> None:
+        """Publish the runs so far; a ``failure`` overrides the ``result``."""
+        if not long_searches.is_summarized(self._item.config):
+            return
+        self._published_at = time.monotonic()
+        entry = Entry(
+            test=id_of_test(self._item),
+            result="failed" if failure else result,
+            time="virtual" if self._settings.is_virtual else "real",
+            seed=self._settings.seed,
+            workers=1,
+            seconds=round(self._published_at - self._began_at, 3),
+            runs=self._tally.runs(),
+            faults=dict(self._tally.faults),
+            labels=self._tally.labels(),
+            failures=[failure] if failure else [],
+            replay_files=[],
+        )
+        long_searches.publish(self._item, entry)
 
 
 def _show_progress(config: pytest.Config, text: str) -> None:

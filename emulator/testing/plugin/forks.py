@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.testing.backends.leftovers import create_directory
 from podwire.emulator.testing.plugin.attempt import Attempt
+from podwire.emulator.testing.plugin.search_options import from_controller
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import Outcome, Run
 from podwire.emulator.testing.search.shared_files import SharedFiles, files_open_for_writing
@@ -18,7 +19,7 @@ from podwire.emulator.testing.search.snapshots import DirectorySnapshot
 from podwire.emulator.testing.search.workers import Workers
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Generator, Sequence
 
     import pytest
 
@@ -41,7 +42,9 @@ NO_REPLAY: Final = (
 
 
 @contextlib.contextmanager
-def forks_of(test: VirtualTest, *, may_share_setup: bool) -> Generator[Workers[Run, Outcome]]:
+def forks_of(
+    test: VirtualTest, *, may_share_setup: bool, packages: Sequence[str] = ()
+) -> Generator[Workers[Run, Outcome]]:
     """Provide workers for the runs of a test, and restore its files afterwards."""
     # There is one tmp_path, so runs that use it take turns.
     roots = own_directories(test)
@@ -49,12 +52,12 @@ def forks_of(test: VirtualTest, *, may_share_setup: bool) -> Generator[Workers[R
     for name in PRELOADED:
         importlib.import_module(name)
     folder = create_directory()
-    parallel = 1 if snapshots else _worker_count(test.item.config)
+    parallel = 1 if snapshots else cpu_share(test.item.config)
     files = SharedFiles(folder, roots, files_open_for_writing(_output_files(test.item.config)))
     workers = Workers[Run, Outcome](
         parallel,
         folder,
-        lambda fork: Attempt(test, roots, fork, may_share_setup, files).run(),
+        lambda fork: Attempt(test, roots, fork, may_share_setup, files, packages).run(),
         files,
     )
     try:
@@ -98,7 +101,9 @@ def _standard_files() -> list[os.stat_result]:
     return found
 
 
-def _worker_count(config: pytest.Config) -> int:
-    sharing = int(getattr(config, "workerinput", {}).get("workercount", 1))
+def cpu_share(config: pytest.Config) -> int:
+    """Return how many CPUs this process may use, beside the other workers of xdist."""
+    workers = getattr(config, "workerinput", {}).get("workercount", 1)
+    sharing = int(from_controller(config).get("workers_on_host", workers))
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
     return max(1, min(MAX_WORKERS, (cpus or 1) // sharing))

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire.emulator.testing.plugin.search_options import options_of
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -45,6 +47,8 @@ def settings_of(item: pytest.Item) -> Settings:
     for name in ("explore", "replay", "time_limit"):
         if name in options and merged.get("time") != "virtual":
             raise pytest.UsageError(f'{WHERE}: {name} needs time="virtual"')
+    if "explore" in options and item.config.getoption("--podwire-seed") is not None:
+        options["seed"] = options_of(item.config).seed
     return Settings(merged, options)
 
 

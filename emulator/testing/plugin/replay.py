@@ -16,6 +16,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.link.protocol import version as podwire_version
 from podwire.emulator.testing.plugin.marker import WHERE
+from podwire.emulator.testing.plugin.spreading import id_of_test
 from podwire.emulator.testing.search import verdicts
 from podwire.emulator.testing.search.failure import Failure
 from podwire.emulator.testing.search.plan import ChaosPlan
@@ -166,7 +167,7 @@ def add_section(
         summary = verdicts.failed(file.name, file.replay, failure, (), podwire_version())
 
     try:
-        text = _section(item, _replay_of_run(item, plan, test, failure), file)
+        text = _section(item, report, _replay_of_run(item, plan, test, failure), file)
     except OSError as problem:
         text = f"{schedule_text(plan.injected)}\nThe replay file could not be written: {problem}"
     title = "podwire: faults of chaos()"
@@ -191,7 +192,7 @@ def _replay_of_run(
     pod_nodes = [(pod, node) for pod, node in plan.hosts if node in names and node_counts[pod] == 1]
     return Replay(
         steps,
-        test=item.nodeid,
+        test=id_of_test(item),
         seed=plan.seed,
         cluster_seed=None if test is None or test.cluster_seed == plan.seed else test.cluster_seed,
         time_limit=None if test is None else test.limit_s,
@@ -204,37 +205,70 @@ def _replay_of_run(
     )
 
 
-def _section(item: pytest.Item, run: Replay, file: ReplayFile | None) -> str:
+def _section(item: pytest.Item, report: Any, run: Replay, file: ReplayFile | None) -> str:
     """Return the faults of a failed run and how to repeat it; save it unless it is a file's."""
     hidden = len(run.steps) - MAX_SHOWN_FAULTS
     text = f"# {hidden} earlier faults are only in the file\n" if hidden > 0 else ""
     if run.steps:
         text += f"{schedule_text(run.steps[-MAX_SHOWN_FAULTS:])}\n"
 
+    module = os.path.relpath(_module_of(item), item.config.invocation_params.dir)
+    test = f"{module}::{id_of_test(item).partition('::')[2]}"
     if file is not None and file.is_exact:
         path = file.name
     else:
         if file is not None and file.is_scheduled:
             # The test no longer shows the arguments, so a guess must not become a record.
             run = run._replace(chaos=file.replay.chaos)
-        path = _save(item, run.text())
+        path = _save(item.config, item.name, run.text())
+        # xdist sends a report's attributes to its controller; see ``receive``.
+        report.podwire_replay_file = {
+            "name": item.name,
+            "text": run.text(),
+            "path": path,
+            "test": test,
+            "node_id": id_of_test(item),
+        }
     if file is not None and not file.is_exact:
         text += (
             f"To replace the file with this run:\n{shlex.join(['cp', '--', path, file.name])}\n\n"
         )
     if file is not None and file.is_scheduled:
         return text
-    module = os.path.relpath(_module_of(item), item.config.invocation_params.dir)
-    words = ["pytest", f"{module}::{item.nodeid.partition('::')[2]}", OPTION, path]
+    words = ["pytest", test, OPTION, path]
     if directory := item.config.getoption("--podwire-kubernetes"):
         words.append(f"--podwire-kubernetes={directory}")
     return f"{text}Replay this run:\n{shlex.join(words)}"
 
 
-def _save(item: pytest.Item, text: str) -> str:
-    stem = re.sub(r"[^A-Za-z0-9_]+", "-", item.name).strip("-")[:MAX_NAME]
+def receive(config: pytest.Config, report: Any) -> None:
+    """Save the replay file in a worker's report here, and let the report's commands name it."""
+    saved = report.podwire_replay_file
+    try:
+        path = _save(config, saved["name"], saved["text"])
+    except OSError as problem:
+        text = f"It could not be written on this machine: {problem}\n\n{saved['text']}"
+        report.sections.append(("podwire: replay file", text))
+        return
+    module, _, name = saved["node_id"].partition("::")
+    test = saved["test"]
+    if (config.rootpath / module).is_file():
+        test = f"{os.path.relpath(config.rootpath / module, config.invocation_params.dir)}::{name}"
+    for sections in (getattr(report.longrepr, "sections", []), report.sections):
+        for index, (title, text, *rest) in enumerate(sections):
+            if title.startswith("podwire: "):
+                local = text.replace(shlex.quote(saved["path"]), shlex.quote(path))
+                local = local.replace(
+                    shlex.join(["pytest", saved["test"]]), shlex.join(["pytest", test])
+                )
+                sections[index] = (title, local, *rest)
+    saved["path"] = path
+
+
+def _save(config: pytest.Config, test_name: str, text: str) -> str:
+    stem = re.sub(r"[^A-Za-z0-9_]+", "-", test_name).strip("-")[:MAX_NAME]
     name = f"{stem}-{hashlib.sha256(text.encode()).hexdigest()[:8]}.yaml"
-    folder = item.config.rootpath / FOLDER
+    folder = config.rootpath / FOLDER
     try:
         if not folder.is_dir():
             folder.mkdir(exist_ok=True)
@@ -243,5 +277,5 @@ def _save(item: pytest.Item, text: str) -> str:
     except OSError:  # a read-only checkout
         folder = Path(tempfile.mkdtemp(prefix="podwire-replay-"))
         (folder / name).write_text(text, encoding="utf-8")
-    start = item.config.invocation_params.dir
+    start = config.invocation_params.dir
     return str((folder.relative_to(start) if folder.is_relative_to(start) else folder) / name)

@@ -16,6 +16,8 @@ A search (``explore=N``) runs a test many times:
   that of the search, and ``mode`` what depends on the kind of time.
 - ``lines`` reports the lines that a run executes; ``sites`` records them and reacts with faults.
 - The result is a ``replay_file`` or, if all runs pass, a ``tally``.
+- A long search has an ``extent``, a ``backlog`` of results for the guide, and a ``summary``.
+  Installed ``packages`` can guide it.
 
 A replay file records the ``failure``.  ``reproduction`` repeats its run and, if that passes, tries
 ``core/neighbors``; ``verdicts`` words the result.

@@ -11,6 +11,7 @@ import os
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.testing.instances.errors import is_users
 from podwire.emulator.testing.instances.instance import current_pod, is_dead
 from podwire.emulator.testing.labels import LISTENERS
 from podwire.emulator.testing.search.core.anchors import Aimer, AnchorFinder
@@ -69,7 +70,8 @@ def _reporting_hits(on_hit: Callable[[Line, int], None]) -> Generator[None]:
         pod = current_pod() or ""
         path, number = site
         is_label = number == 0
-        if is_label or (pod, site) in seen or is_dead():
+        # A replay must not depend on the installed packages that guided the search.
+        if is_label or (pod, site) in seen or is_dead() or not is_users(path):
             return
         seen.add((pod, site))
         on_hit(line_at(pod, path, number), int((loop.time() - began_at + ROUNDING_S) * SECOND))

@@ -5,17 +5,21 @@ learns from them.  So the guide does not learn from whichever runs happen to be 
 is chosen from exactly the first ``_results_needed(N)`` runs, and waits for these if necessary:
 counted from 0, run 5 knows the first 4 results, and run 60 the first 49.  Results are also read in
 the order of the runs, so the first failure is the same with any number of CPUs.
+
+A time budget only decides where that series of runs ends.  Each shard has a separate series.
 """
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import math
 import time
-from collections import deque
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.testing.search.backlog import Backlog
 from podwire.emulator.testing.search.core.guide import Choice, Guide
 from podwire.emulator.testing.search.mode import Mode, Pool
 from podwire.emulator.testing.search.result import FAILS_WITHOUT_FAULTS, Result
@@ -24,8 +28,13 @@ from podwire.emulator.testing.search.shrinking import conclude, with_teardown
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
+    from podwire.emulator.testing.search.core.guide import Hits
+    from podwire.emulator.testing.search.core.reactor import CodeLocation
+    from podwire.emulator.testing.search.core.shards import Shard
+    from podwire.emulator.testing.search.core.steps import Step
+    from podwire.emulator.testing.search.extent import Extent
     from podwire.emulator.testing.search.tally import Tally
 
 # The limit in virtual time of the run without faults, and that of the others relative to it.
@@ -41,6 +50,14 @@ PROGRESS_EVERY_S: Final = 10
 LAG_DIVISOR: Final = 6
 
 
+class _Lesson(NamedTuple):
+    """What the guide learns from a run.  A sixth of all runs so far are waiting for that."""
+
+    choice: Choice
+    injected: tuple[Step, ...]
+    reached: Mapping[CodeLocation, Hits]
+
+
 def virtual_limit_s(first_s: float) -> int:
     """Return the limit in virtual time of later runs, from the virtual time of the first."""
     return math.ceil(first_s * LIMIT_FACTOR + LIMIT_MARGIN_S)
@@ -51,78 +68,25 @@ VIRTUAL_TIME: Final = Mode(FIRST_LIMIT_S, virtual_limit_s, conclude)
 
 def explore(
     workers: Pool,
-    seed: int,
-    count: int,
+    extent: Extent,
     limit_s: int | None,
     tally: Tally,
     progress: Callable[[str], None],
     mode: Mode = VIRTUAL_TIME,
 ) -> Result:
-    """Run a test without faults, and then up to ``count`` times with faults that ``seed`` decides.
+    """Run a test without faults, and then with faults until one fails or ``extent`` is reached.
 
-    ``limit_s`` is the user's limit for the time of a run, if there is one.  ``tally``
-    receives the runs that pass, and ``progress`` the messages for the user.
+    ``limit_s`` is the user's limit for the time of a run, if there is one.  ``tally`` receives the
+    runs, and ``progress`` the messages for the user.
     """
-    result = _search(workers, seed, count, limit_s, tally, progress, mode)
+    search = _Search(workers, extent, limit_s, tally, progress, mode)
+    result = search.result()
     if not result.suspects_leftovers or not (paths := workers.restore_output()):
         return result
     named = ", ".join(paths[:MAX_NAMED_FILES]) + (", ..." if paths[MAX_NAMED_FILES:] else "")
     progress(f"Runs may depend on what earlier runs wrote to {named}. Starting again.")
     tally.clear()
-    return _search(workers, seed, count, limit_s, tally, progress, mode)
-
-
-def _search(
-    workers: Pool,
-    seed: int,
-    count: int,
-    limit_s: int | None,
-    tally: Tally,
-    progress: Callable[[str], None],
-    mode: Mode,
-) -> Result:
-    began_at = time.monotonic()
-    calm_run = Run(
-        choice=Choice(seed, steps=()),
-        limit_s=limit_s or mode.first_limit_s,
-        setup_seed=seed,
-        records=True,
-        skips_teardown=True,
-    )
-    ((calm_run, calm),) = workers.results([calm_run], replacement=with_teardown)
-    if isinstance(calm, Died):
-        return Result("The first run, without faults, ended abnormally.", calm_run, calm)
-    if calm.failure or calm.is_skipped:
-        was_repeated = not calm_run.skips_teardown
-        return Result(FAILS_WITHOUT_FAULTS, calm_run, calm, suspects_leftovers=was_repeated)
-    workers.limit_s = real_limit_s(time.monotonic() - began_at)
-    tally.add("Without faults", calm)
-
-    template = calm_run._replace(
-        limit_s=limit_s or mode.later_limit_s(calm.virtual_s),
-        lengths_s=calm.lengths_s,
-        setup_seed=seed if calm.shares_setup else None,
-    )
-    guide = Guide(seeded_rng(seed, "guide").random, calm.reached)
-    passed: deque[tuple[Run, Outcome]] = deque()
-    runs = _guided_runs(guide, template, count, passed)
-    results = workers.results(runs, needs=_results_needed, replacement=with_teardown)
-    reported_at = began_at
-    for number, (run, outcome) in enumerate(results, 1):
-        run_name = f"Run {number} of {count} (seed {run.choice.seed})"
-        if isinstance(outcome, Died):
-            return Result(f"{run_name} ended abnormally.", run, outcome)
-        if outcome.failure:
-            results.close()
-            summary = f"{run_name} failed with {counted(len(outcome.injected), 'fault')}."
-            progress(f"{summary} Shrinking; the error is:\n{outcome.traceback.rstrip()}")
-            return mode.conclude(workers, calm_run, Result(summary, run, outcome))
-        if time.monotonic() > reported_at + PROGRESS_EVERY_S:
-            reported_at = time.monotonic()
-            progress(f"{number} of {count} runs passed.")
-        passed.append((run, outcome))
-        tally.add(run_name, outcome)
-    return Result(tally.summary(), served_errors=tuple(tally.errors.values()))
+    return search.result()
 
 
 def real_limit_s(first_s: float) -> float:
@@ -138,19 +102,112 @@ def _results_needed(number: int) -> int:
     return max(0, number - 1 - number // LAG_DIVISOR)
 
 
-def _guided_runs(
-    guide: Guide, template: Run, count: int, passed: deque[tuple[Run, Outcome]]
-) -> Iterator[Run]:
-    """Yield the runs of a search; the caller appends their outcomes to ``passed``."""
-    search_seed = template.choice.seed
-    learned = 0
-    for number in range(count):
-        while learned < _results_needed(number):
-            run, outcome = passed.popleft()
-            guide.learn(run.choice, outcome.injected, outcome.reached)
-            learned += 1
-        if number == 0:
-            seed = search_seed
-        else:
-            seed = seeded_rng(search_seed, "explore", str(number)).getrandbits(31)
-        yield template._replace(choice=guide.choose(number, seed))
+class _Search:
+    """The loop of a search; its time budget begins when it is created."""
+
+    def __init__(
+        self,
+        workers: Pool,
+        extent: Extent,
+        limit_s: int | None,
+        tally: Tally,
+        progress: Callable[[str], None],
+        mode: Mode,
+    ) -> None:
+        self._workers = workers
+        self._extent = extent
+        self._limit_s = limit_s
+        self._tally = tally
+        self._progress = progress
+        self._mode = mode
+        self._deadline = time.monotonic() + (extent.budget_s or math.inf)
+        # So many runs begin even after the deadline.  A search must not pass without any, and one
+        # that starts again must get as far as the run that failed.
+        self._min_runs = 1
+
+    def result(self) -> Result:
+        """Search from the beginning."""
+        began_at = time.monotonic()
+        seed = self._extent.seed
+        calm_run = Run(
+            choice=Choice(seed, steps=()),
+            limit_s=self._limit_s or self._mode.first_limit_s,
+            setup_seed=seed,
+            records=True,
+            skips_teardown=True,
+        )
+        ((calm_run, calm),) = self._workers.results([calm_run], replacement=with_teardown)
+        if isinstance(calm, Died):
+            return Result("The first run, without faults, ended abnormally.", calm_run, calm)
+        if calm.failure or calm.is_skipped:
+            was_repeated = not calm_run.skips_teardown
+            return Result(FAILS_WITHOUT_FAULTS, calm_run, calm, suspects_leftovers=was_repeated)
+        self._workers.limit_s = real_limit_s(time.monotonic() - began_at)
+        self._tally.add("Without faults", calm)
+
+        with contextlib.closing(Backlog[_Lesson]()) as lessons:
+            found = self._first_failure(self._runs(calm_run, calm, lessons), lessons)
+        if found is None:
+            summary = self._tally.summary()
+            return Result(summary, served_errors=tuple(self._tally.errors.values()))
+        assert found.outcome is not None
+        self._tally.add_failure(found.summary, found.outcome)
+        if isinstance(found.outcome, Died):
+            return found
+        error = found.outcome.traceback.rstrip()
+        self._progress(f"{found.summary} Shrinking; the error is:\n{error}")
+        return self._mode.conclude(self._workers, calm_run, found)
+
+    def _first_failure(self, runs: Iterator[Run], lessons: Backlog[_Lesson]) -> Result | None:
+        """Execute runs until one fails; the others go to the tally and to ``lessons``."""
+        own_runs = self._extent.own_runs
+        of_all = "" if own_runs is None else f" of {own_runs}"
+        reported_at = time.monotonic()
+        results = self._workers.results(runs, needs=self._needs, replacement=with_teardown)
+        with contextlib.closing(results):
+            for number, (run, outcome) in enumerate(results, 1):
+                self._min_runs = max(self._min_runs, number)
+                run_name = f"Run {number}{of_all} (seed {run.choice.seed})"
+                if isinstance(outcome, Died):
+                    return Result(f"{run_name} ended abnormally.", run, outcome)
+                if outcome.failure:
+                    faults = counted(len(outcome.injected), "fault")
+                    return Result(f"{run_name} failed with {faults}.", run, outcome)
+                if time.monotonic() > reported_at + PROGRESS_EVERY_S:
+                    reported_at = time.monotonic()
+                    self._progress(f"{number}{of_all} runs passed.")
+                if self._mode.is_guided:
+                    choice = run.choice._replace(guidance=None)
+                    lessons.append(_Lesson(choice, outcome.injected, outcome.reached))
+                self._tally.add(run_name, outcome)
+        return None
+
+    def _needs(self, number: int) -> int:
+        return _results_needed(number) if self._mode.is_guided else 0
+
+    def _runs(self, calm_run: Run, calm: Outcome, lessons: Backlog[_Lesson]) -> Iterator[Run]:
+        """Yield the runs with faults; the caller appends their outcomes to ``lessons``."""
+        seed, shard, own_runs = self._extent.seed, self._extent.shard, self._extent.own_runs
+        template = calm_run._replace(
+            limit_s=self._limit_s or self._mode.later_limit_s(calm.virtual_s),
+            lengths_s=calm.lengths_s,
+            setup_seed=seed if calm.shares_setup else None,
+        )
+        name = "guide" if shard.total == 1 else f"guide {shard}"
+        guide = Guide(seeded_rng(seed, name).random, calm.reached, shard)
+        learned = 0
+        for number in itertools.count() if own_runs is None else range(own_runs):
+            if number >= self._min_runs and time.monotonic() >= self._deadline:
+                return
+            while learned < self._needs(number):
+                guide.learn(*lessons.take())
+                learned += 1
+            yield template._replace(choice=guide.choose(number, _seed_of(number, seed, shard)))
+
+
+def _seed_of(number: int, search_seed: int, shard: Shard) -> int:
+    """Return the seed for a run of a shard, counted from 0."""
+    if number == 0 and shard.total == 1:
+        return search_seed
+    rng = seeded_rng(search_seed, "explore", str(shard.number_in_search(number)))
+    return shard.own_seed(rng.getrandbits(31))

@@ -20,6 +20,7 @@ from podwire.emulator.testing.labels import LISTENERS
 
 if TYPE_CHECKING:
     import contextvars
+    from collections.abc import Iterable
     from types import CodeType, FrameType
 
     from podwire.emulator.testing.simulation.simulation import Simulation
@@ -27,11 +28,17 @@ if TYPE_CHECKING:
 # The IDs of ``sys.monitoring`` that Python has not assigned to debuggers, coverage tools,
 # profilers and optimizers.
 TOOL_IDS: Final = (4, 3)
-_is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
+# How the paths of the installed packages that guide the search begin.
+_PACKAGES: Final[list[str]] = []
 
 
-def watch(simulation: Simulation) -> None:
-    """Pass each line to the ``LISTENERS``, until this process ends."""
+def watch(simulation: Simulation, packages: Iterable[str] = ()) -> None:
+    """Pass each line to the ``LISTENERS``, until this process ends.
+
+    These are the lines of the user's code, and of the files whose paths begin with ``packages``.
+    """
+    _PACKAGES[:] = packages
+    _is_watched.cache_clear()
     # A coverage tool cannot save what it sees in a fork.
     sys.settrace(None)
     if sys.version_info >= (3, 12):
@@ -42,19 +49,30 @@ def watch(simulation: Simulation) -> None:
         freezer.observe(simulation.loop, CURRENT, _trace_if_needed)
 
 
+@functools.lru_cache(maxsize=4096)
+def _is_watched(filename: str) -> bool:
+    return is_users(filename) or filename.startswith(tuple(_PACKAGES))
+
+
 def _monitor(monitoring: Any) -> None:
     """Enable line events for each function of the user's code, when it first runs."""
     free_ids = [tool_id for tool_id in TOOL_IDS if monitoring.get_tool(tool_id) is None]
     tool = free_ids[0]
 
     def on_start(code: CodeType, _: int) -> object:
-        if _is_users(code.co_filename):
+        if _is_watched(code.co_filename):
             monitoring.set_local_events(tool, code, monitoring.events.LINE)
         return monitoring.DISABLE
 
+    def on_line_of_any_caller(code: CodeType, line: int) -> None:
+        # Podwire itself may use the package, as it does aiohttp.
+        if CURRENT.get(not current_host.get(None)) or is_users(code.co_filename):
+            _on_line(code, line)
+
+    on_line = on_line_of_any_caller if _PACKAGES else _on_line
     monitoring.use_tool_id(tool, "podwire")
     monitoring.register_callback(tool, monitoring.events.PY_START, on_start)
-    monitoring.register_callback(tool, monitoring.events.LINE, _on_line)
+    monitoring.register_callback(tool, monitoring.events.LINE, on_line)
     monitoring.set_events(tool, monitoring.events.PY_START)
 
 
@@ -75,7 +93,7 @@ def _trace_if_needed(context: contextvars.Context) -> None:
 
 def _on_call(frame: FrameType, _event: str, _argument: object) -> Any:
     """Return the trace function for a new frame, or None to leave it untraced."""
-    if _is_users(frame.f_code.co_filename):
+    if _is_watched(frame.f_code.co_filename):
         return _on_event
     return None
 

@@ -37,3 +37,5 @@ class Mode(NamedTuple):
     later_limit_s: Callable[[float], int]
     # Confirms and shrinks a failure.  It receives the run without faults, and the failed run.
     conclude: Callable[[Pool, Run, Result], Result]
+    # Whether runs report the lines that they reach, from which the guide learns.
+    is_guided: bool = True

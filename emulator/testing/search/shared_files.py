@@ -109,6 +109,12 @@ class SharedFiles:
         """Return whether runs must take turns."""
         return bool(self.originals.state())
 
+    def state_paths(self) -> list[str]:
+        """Return the files with a name in which runs keep state."""
+        anonymous = {key_of(file.path) for file in self._anonymous}
+        keys = (self.originals.state() & self.originals.changed()) - anonymous
+        return sorted(map(self.originals.path_of, keys))
+
     def output_paths(self) -> list[str]:
         """Return the files that runs have changed, and that ``restore`` leaves in place."""
         keys = self.originals.changed() - self.originals.state()

@@ -76,6 +76,13 @@ class Workers(Generic[J, R]):
         self._busy: dict[Connection, int | None] = {}
         # The real time after which a job is killed.
         self.limit_s = 600.0
+        # Called with the paths of the files in which jobs keep state, when there first are any.
+        self.on_state: Callable[[list[str]], None] = lambda _: None
+
+    def prepare(self, count: int) -> None:
+        """Start up to so many workers now, so that they prepare concurrently."""
+        while len(self._pids) < min(count, self._count):
+            self._start()
 
     def results(
         self,
@@ -92,28 +99,30 @@ class Workers(Generic[J, R]):
         self._busy = dict.fromkeys(self._busy, None)
         remaining = iter(jobs)
         has_more_jobs = True
-        begun: list[J] = []
+        # The jobs that have not been yielded yet, by their numbers.
+        begun: dict[int, J] = {}
         # The results that wait for their turn, by the numbers of their jobs.
         finished: dict[int, R | Died] = {}
         # The numbers of the jobs that must run again.
         repeated: list[int] = []
-        yielded = 0
+        taken = yielded = 0
         while True:
             while yielded in finished:
-                yield begun[yielded], finished.pop(yielded)
+                yield begun.pop(yielded), finished.pop(yielded)
                 yielded += 1
 
             while repeated and len(self._busy) < self._count:
                 number = repeated.pop(0)
                 self._send(self._idle_worker(), number, begun[number])
-            while self._has_capacity(len(finished)) and yielded >= needs(len(begun)):
+            while self._has_capacity(len(finished)) and yielded >= needs(taken):
                 job = next(remaining, None)
                 if job is None:
                     has_more_jobs = False
                     break
-                self._send(self._idle_worker(), len(begun), job)
-                begun.append(job)
-            if not has_more_jobs and yielded == len(begun):
+                self._send(self._idle_worker(), taken, job)
+                begun[taken] = job
+                taken += 1
+            if not has_more_jobs and yielded == taken:
                 return
 
             received = list(self._receive())
@@ -139,6 +148,7 @@ class Workers(Generic[J, R]):
             return self._files.has_read_output()
         if not self._files.has_state():
             return False
+        self.on_state(self._files.state_paths())
         self._takes_turns, self._count = True, 1
         return self._sent_jobs > 1 or self._files.has_read_output()
 
@@ -196,6 +206,7 @@ class Workers(Generic[J, R]):
         """
         paths = self._files.output_paths()
         if paths:
+            self.on_state(paths)
             self._kill()
             self._takes_turns, self._count = True, 1
             self._files.treat_output_as_state()

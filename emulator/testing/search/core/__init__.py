@@ -3,6 +3,7 @@
 - ``steps`` defines a fault of a schedule.
 - ``generator`` draws faults at random times, and ``reactor`` at the lines that a run reaches.
 - ``guide`` chooses each run of a search from what earlier runs reached.
+- ``shards`` divides the runs of a search among processes.
 - ``shrinker`` simplifies a schedule that fails.
 - ``label_calls`` finds the labels of ``podwire.sometimes`` in source code.
 

@@ -30,6 +30,9 @@ Four kinds of runs take turns:
 
 The guide spreads the faults evenly.  A site that has had fewer than most is more likely to get the
 next, and a line in a hot loop gets no more than one that runs once.
+
+The shards of a search cannot learn from each other, so all would begin with the same faults at the
+same sites.  They therefore begin at different kinds of runs, and divide the sites of the sweeps.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.testing.search.core.generator import pick
 from podwire.emulator.testing.search.core.reactor import Guidance
+from podwire.emulator.testing.search.core.shards import Shard
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -57,6 +61,9 @@ MIN_CALM_HITS: Final = 8
 TEST_WEIGHT: Final = 0.3
 # Each seed chooses one limit for the delays of links, sockets and the event loop.
 JITTERS_US: Final = (20, 100, 300)
+# Further ones are ignored.  Only labels that differ in each run can become that many.
+MAX_RARE_SITES: Final = 50_000
+UNSHARDED: Final = Shard()
 
 
 class Hits(NamedTuple):
@@ -100,9 +107,12 @@ class _Prefix(NamedTuple):
 class Guide:
     """Learns from the runs of one search, and chooses the next."""
 
-    def __init__(self, uniform: Uniform, calm: Mapping[CodeLocation, Hits]) -> None:
+    def __init__(
+        self, uniform: Uniform, calm: Mapping[CodeLocation, Hits], shard: Shard = UNSHARDED
+    ) -> None:
         """``calm`` is what the run without faults reached."""
         self._uniform = uniform
+        self._shard = shard
 
         self._calm_shares = _shares(calm)
         self._has_enough_moments = any(
@@ -111,7 +121,7 @@ class Guide:
         served = {site: hits for site, hits in calm.items() if hits.is_served}
         self._served = set(served)
         # A sweep has time for only a few faults, and spends none on the lines of the test.
-        self._sweep_shares = dict.fromkeys(calm, 0.0) | _shares(served or calm)
+        self._sweep_shares = dict.fromkeys(calm, 0.0) | _shares(_swept_by(shard, served or calm))
         self._peers = {site: hits.peer for site, hits in calm.items() if hits.peer}
         # Without served code, the test itself is the code under test.
         self._test_weight = TEST_WEIGHT if self._served else 1
@@ -130,6 +140,9 @@ class Guide:
     ) -> None:
         """Record the faults that a passed run injected, and the sites that it reached."""
         for site, hits in reached.items():
+            is_known = site in self._calm_shares or site in self._prefixes
+            if not is_known and len(self._prefixes) >= MAX_RARE_SITES:
+                continue
             self._tried[site].update(hits.faults)
             if hits.peer:
                 self._peers.setdefault(site, hits.peer)
@@ -145,7 +158,7 @@ class Guide:
 
     def choose(self, number: int, seed: int) -> Choice:
         """Return the run with that number, from 0; ``seed`` is one that no run has had."""
-        kind = ROTATION[number % len(ROTATION)]
+        kind = ROTATION[(number + self._shard.remainder) % len(ROTATION)]
         jitter_us = pick(self._uniform, JITTERS_US)
         if kind == CONTINUED and self._prefixes:
             return self._continued_run(seed)
@@ -216,8 +229,34 @@ def _shares(calm: Mapping[CodeLocation, Hits]) -> dict[CodeLocation, float]:
     Lines that were first reached at the same moment run together, and form one group.  Each group
     gets an equal share, which is spread over its hits.
     """
-    groups = len({(hits.first, hits.iteration) for hits in calm.values()})
+    groups = len(set(map(_group_of, calm.values())))
     return {site: 1 / (groups * hits.times) for site, hits in calm.items()}
+
+
+def _group_of(hits: Hits) -> tuple[tuple[int, int], int]:
+    return hits.first, hits.iteration
+
+
+def _swept_by(shard: Shard, calm: Mapping[CodeLocation, Hits]) -> Mapping[CodeLocation, Hits]:
+    """Return the sites that the sweeps of a shard cover.
+
+    The groups of ``_shares`` are dealt out in the order in which they ran, which is the same on all
+    machines.  If a part would have too few moments for a sweep, several shards get the same part.
+    """
+    hits_of_group: Counter[tuple[tuple[int, int], int]] = Counter()
+    for hits in calm.values():
+        group = _group_of(hits)
+        hits_of_group[group] = max(hits_of_group[group], hits.times)
+    groups = sorted(hits_of_group)
+    for parts in range(min(shard.total, len(groups)), 1, -1):
+        # Only a divisor leaves no gaps between shards that are divided further in different ways.
+        if shard.total % parts:
+            continue
+        sizes = [sum(hits_of_group[each] for each in groups[part::parts]) for part in range(parts)]
+        if min(sizes) >= MIN_CALM_HITS:
+            own = set(groups[shard.remainder % parts :: parts])
+            return {site: hits for site, hits in calm.items() if _group_of(hits) in own}
+    return calm
 
 
 def _prefix_of(run: Choice, injected: Sequence[Step], until: tuple[int, int]) -> _Prefix:

@@ -1,0 +1,93 @@
+"""``--podwire-spread``: collects each search as one item for each worker of pytest-xdist.
+
+Each item is a shard of the search.  xdist's ``loadgroup`` scheduler keeps together the items whose
+IDs end in the same ``@NAME``, and begins by giving each worker one such group.
+"""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any, Final
+
+import pytest
+
+from podwire.emulator.testing.plugin.marker import settings_of
+from podwire.emulator.testing.search.core.shards import Shard
+
+OPTION: Final = "--podwire-spread"
+GROUP: Final = "@podwire-"
+
+
+def choose_scheduler(config: pytest.Config) -> None:
+    """In the controller, select ``loadgroup``; raises pytest.UsageError without workers."""
+    mode = config.getoption("dist", "no")
+    if mode == "no" or not config.getoption("tx", None):
+        raise pytest.UsageError(
+            f"{OPTION} needs workers of pytest-xdist: add -n auto, or -d and --tx for remote ones"
+        )
+    if mode not in ("load", "loadgroup"):
+        raise pytest.UsageError(f"{OPTION} needs --dist=load or loadgroup, got --dist={mode}")
+    # The default scheduler sends consecutive items to one worker.
+    config.option.dist = "loadgroup"
+
+
+def spread(items: list[pytest.Item], workers: int) -> None:
+    """Replace each search with its parts, and move these to the front."""
+    searches, others = list[pytest.Function](), list[pytest.Item]()
+    for item in items:
+        if isinstance(item, pytest.Function) and _can_spread(item):
+            searches.append(item)
+        else:
+            others.append(item)
+    parts = [_part(item, Shard(index, workers)) for index in range(workers) for item in searches]
+    items[:] = [*parts, *others]
+
+
+def part_of(item: pytest.Item) -> Shard:
+    """Return which part of its search an item is."""
+    part: Shard = vars(item).get("_podwire_part", Shard())
+    return part
+
+
+def id_of_test(item: pytest.Item) -> str:
+    """Return the node ID that an item has without the option."""
+    test: str = vars(item).get("_podwire_test", item.nodeid)
+    return test
+
+
+def _can_spread(item: pytest.Function) -> bool:
+    # The tests of a user's group must not run concurrently.
+    if not item.get_closest_marker("podwire") or item.get_closest_marker("xdist_group"):
+        return False
+    try:
+        settings = settings_of(item)
+    except pytest.UsageError:
+        return False  # the test reports it
+    if "explore" not in settings.options:
+        return False
+    # The marker of a module or class may also cover tests that are not searched.
+    if settings.is_virtual:
+        return inspect.iscoroutinefunction(item.obj)
+    return "podwire_cluster" in item.fixturenames
+
+
+def _part(item: pytest.Function, part: Shard) -> pytest.Item:
+    copy: Any = type(item).from_parent(
+        item.parent,
+        name=item.name,
+        callspec=getattr(item, "callspec", None),
+        fixtureinfo=item._fixtureinfo,
+        originalname=item.originalname,
+    )
+    # Other plugins may have added to these.
+    copy.own_markers = [*item.own_markers]
+    copy.keywords.update({marker.name: marker for marker in item.own_markers})
+    copy.user_properties = [*item.user_properties]
+    node_id = f"{item.nodeid}{GROUP}{part.remainder + 1}"
+    if hasattr(copy, "_id"):  # pytest 9.2 and later
+        copy._id = type(copy._id).parse(node_id)
+    else:
+        copy._nodeid = node_id
+    copy._podwire_part, copy._podwire_test = part, item.nodeid
+    spread_item: pytest.Item = copy
+    return spread_item
