@@ -87,6 +87,7 @@ nav:
       - reach.md
       - testing.md
       - virtual-time.md
+      - fault-search.md
   - Reference:
       - cli.md
       - python-api.md
