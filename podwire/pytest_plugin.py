@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from podwire import Cluster
     from podwire.emulator.testing.cluster_pool import ClusterPool
     from podwire.emulator.testing.plugin.marker import Settings
+    from podwire.emulator.testing.plugin.real_run import RealRun
+    from podwire.emulator.testing.plugin.real_search import RealTest
     from podwire.emulator.testing.plugin.virtual import VirtualTest
     from podwire.emulator.testing.shared_cleanup import Snapshot
 
@@ -51,7 +53,7 @@ _FRAMEWORKS: Final = ("asyncio", "anyio", "trio")
 
 
 class _State:
-    """What the plugin records about one test, or (``pool``) about the whole run."""
+    """What the plugin records about one test, or (``pool``, ``wider_fixtures``) about all."""
 
     cluster: Cluster | None = None
     failed = False
@@ -61,7 +63,11 @@ class _State:
     next_item: pytest.Item | None = None
     pool: ClusterPool | None = None
     virtual: VirtualTest | None = None
+    # A test in real time with ``explore`` or ``replay``.
+    real: RealTest | None = None
     has_own_cluster = False
+    # The definitions of the fixtures with a wider scope than a test that have been set up.
+    wider_fixtures: frozenset[Any] = frozenset()
 
 
 def _state(owner: pytest.Item | pytest.Config) -> _State:
@@ -97,6 +103,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="try N seeds in each test whose marker has explore=, instead of the marker's number",
     )
     _add_long_search_options(parser, group)
+    group.addoption(
+        "--podwire-concurrency",
+        metavar="N",
+        type=int,
+        help="run N runs of a search or replay in real time concurrently (default: as many as "
+        "the host's CPUs, memory and load allow)",
+    )
     group.addoption(
         "--podwire-replay",
         metavar="FILE",
@@ -156,8 +169,9 @@ def _add_long_search_options(parser: pytest.Parser, group: Any) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and apply the options that concern the whole run."""
     config.addinivalue_line("markers", MARKER)
-    if (count := config.getoption("--podwire-explore")) is not None and count < 1:
-        raise pytest.UsageError(f"--podwire-explore: expected a positive integer, got {count}")
+    for option in ("--podwire-explore", "--podwire-concurrency"):
+        if (count := config.getoption(option)) is not None and count < 1:
+            raise pytest.UsageError(f"{option}: expected a positive integer, got {count}")
     if config.getoption("--podwire-replay") is not None:
         from podwire.emulator.testing.plugin.replay import replay_of
 
@@ -256,8 +270,11 @@ def _settings_of(item: pytest.Item) -> Settings:
 
 # Runs after pytest's check for skip markers, which is tryfirst, and before it sets fixtures up.
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Validate the markers of a test, and prepare it for virtual time."""
+    """Validate the markers of a test, and prepare it for virtual time or a search in real time."""
     if item.get_closest_marker("podwire") is None:
+        return
+    if _run_of(item) is not None:
+        item.setup()  # pytest skips this, because it has happened before the fork
         return
     from podwire.emulator.testing.plugin.marker import check_shared
 
@@ -267,12 +284,37 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         from podwire.emulator.testing.plugin.virtual import VirtualTest
 
         _state(item).virtual = VirtualTest.of(item, settings)
+    elif settings.is_repeated and isinstance(item, pytest.Function):
+        from podwire.emulator.testing.plugin.real_search import RealTest, runs_once
+
+        if not runs_once(item.config):
+            real = _state(item).real = RealTest(item, settings, lambda: _detached(item.config))
+            real.take_over()
+
+
+def _run_of(item: pytest.Item) -> RealRun | None:
+    """Return the run of a search in real time, if this process is its fork."""
+    real = _state(item).real
+    return None if real is None else real.run
+
+
+@contextlib.contextmanager
+def _detached(config: pytest.Config) -> Generator[None]:
+    """In a fork, leave the loops and clusters of pytest alone, and wait for its own to stop."""
+    from podwire.emulator.testing.plugin.real_run import forget_shared_loops
+
+    forget_shared_loops(_state(config).wider_fixtures)
+    _state(config).pool = None
+    yield
+    _pool(config).close()
 
 
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None]:
     """Defer the fixtures that must run on the simulated event loop."""
     virtual = _state(request.node).virtual if fixturedef.scope == "function" else None
+    if fixturedef.scope != "function":
+        _state(request.config).wider_fixtures |= {fixturedef}
     _observe_teardown(request)
     with virtual.fixtures.intercept(fixturedef, request) if virtual else contextlib.nullcontext():
         yield
@@ -298,6 +340,8 @@ def _drain_loop(result: Any) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Reject a marker that had no effect.  Until now, the test could still request a cluster."""
+    if _state(item).real is not None:
+        return
     if item.config.getoption("--podwire-replay") is not None:
         from podwire.emulator.testing.plugin.replay import check_used
 
@@ -318,7 +362,8 @@ def _assign(request: pytest.FixtureRequest, cluster: Cluster) -> None:
     from podwire.emulator.testing.plugin.replay import plan_for
 
     _state(request.node).cluster = cluster
-    cluster._chaos = plan_for(request.config, _settings_of(request.node))
+    run = _run_of(request.node)
+    cluster._chaos = run.plan if run else plan_for(request.config, _settings_of(request.node))
 
 
 def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
@@ -331,7 +376,7 @@ def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
         settings = _settings_of(item)
     except pytest.UsageError:
         return None  # that test reports it
-    if settings.is_virtual or item.get_closest_marker("skip") is not None:
+    if settings.is_virtual or settings.is_repeated or item.get_closest_marker("skip") is not None:
         return None
     return settings.cluster
 
@@ -390,7 +435,8 @@ def _needs_event_loop(item: pytest.Function) -> bool:
 
 def _seeded(item: pytest.Item) -> contextlib.AbstractContextManager[None]:
     """Seed ``random`` for a test whose marker has a seed, also in real time."""
-    if item.get_closest_marker("podwire") is None or "seed" not in _settings_of(item).options:
+    has_seed = item.get_closest_marker("podwire") and "seed" in _settings_of(item).options
+    if not has_seed or _run_of(item) is not None:  # each run of a search has its own seed
         return contextlib.nullcontext()
     from podwire.emulator.testing.simulation.entropy import seeded_random
 
@@ -455,8 +501,12 @@ def _pool(config: pytest.Config) -> ClusterPool:
 
 def _running(request: pytest.FixtureRequest, settings: dict[str, Any]) -> Generator[Cluster]:
     pool = _pool(request.config)
-    outlive = bool(request.config.getoption("--podwire-keep"))
-    following = _next_settings(request)
+    if (run := _run_of(request.node)) is None:
+        outlive = bool(request.config.getoption("--podwire-keep"))
+        following = _next_settings(request)
+    else:
+        outlive, following = False, None
+        settings = {"name": run.cluster_name} | settings
     cluster = pool.take(settings, outlive=outlive, others_follow=following is not None)
     _assign(request, cluster)
     if not outlive and following is not None:
@@ -477,7 +527,7 @@ def _recorded(
 
     mark_start(cluster, shared=shared)
     folder = request.config.getoption("--podwire-capture")
-    if not folder:
+    if not folder or _run_of(request.node) is not None:  # runs would share the files
         yield
         return
     from podwire.emulator.testing.node_captures import record
@@ -491,8 +541,11 @@ def _recorded(
 
 
 def _is_kept(request: pytest.FixtureRequest) -> bool:
-    failed = _state(request.node).failed
-    return bool(failed and request.config.getoption("--podwire-keep"))
+    return _state(request.node).failed and _keeps_clusters(request.node)
+
+
+def _keeps_clusters(item: pytest.Item) -> bool:
+    return bool(item.config.getoption("--podwire-keep")) and _run_of(item) is None
 
 
 # pluggy before 1.1 has only this style of wrapper.
@@ -504,11 +557,15 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
     if outcome.excinfo is not None:
         return
     report = outcome.get_result()
-    if report.failed and report.when == "call" and (state.cluster or state.virtual):
+    test = state.virtual or state.real
+    is_fork = _run_of(item) is not None  # only the pytest process writes a replay file
+    if report.failed and report.when == "call" and (state.cluster or test) and not is_fork:
         from podwire.emulator.testing.plugin.replay import add_section
 
+        if state.real is not None:
+            state.real.show_failed_run(report)
         error = None if call.excinfo is None else call.excinfo.value
-        add_section(item, report, error, state.cluster, state.virtual)
+        add_section(item, report, error, state.cluster, test)
     if state.virtual is not None and report.failed and report.when == "call":
         sections = state.virtual.sections.items()
         report.sections += [(f"podwire: {title}", text) for title, text in sections]
@@ -519,7 +576,9 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
         state.sections = {}
     if report.when == "teardown":
         # pytest keeps every item until the run ends, which would keep its cluster in memory.
-        state.cluster = state.virtual = None
+        if state.real is not None:
+            state.real.release()
+        state.cluster = state.virtual = state.real = None
 
 
 def _observe_teardown(request: Any) -> None:
@@ -558,9 +617,9 @@ def _describe(item: pytest.Item) -> None:
     )
     if state.packets:
         sections[CAPTURES] = "\n".join(map(str, state.packets))
-    if item.config.getoption("--podwire-keep") and state.has_own_cluster:
+    if _keeps_clusters(item) and state.has_own_cluster:
         text = f'eval "$(podwire env --name {name})"\npodwire down --name {name}'
         sections["the cluster is still running"] = text
-    elif item.config.getoption("--podwire-keep"):
+    elif _keeps_clusters(item):
         text = "Other tests use the shared cluster, so only podwire_cluster can be kept."
         sections["--podwire-keep has no effect"] = text

@@ -57,7 +57,7 @@ def find_capacity(root: Path = Path("/")) -> Capacity:
     ]
     allowed = resource.getrlimit(resource.RLIMIT_NPROC)[0]
     processes = [] if allowed == resource.RLIM_INFINITY or os.getuid() == 0 else [allowed]
-    for group in _control_groups(root):
+    for group in control_groups(root):
         for limit in _numbers(group / "memory.max"):
             # Not memory.current: the cache of files in it is freed when programs need memory.
             stat = (line.split() for line in _lines(group / "memory.stat"))
@@ -67,7 +67,7 @@ def find_capacity(root: Path = Path("/")) -> Capacity:
     return Capacity(min(memory, default=None), min(processes, default=None))
 
 
-def _control_groups(root: Path) -> Iterator[Path]:
+def control_groups(root: Path) -> Iterator[Path]:
     """The directories of this process's group of version 2, and of those around it."""
     for line in _lines(root / "proc/self/cgroup"):
         if line.startswith("0::/"):

@@ -41,6 +41,8 @@ SECCOMP_MODE_FILTER: Final = 2
 # fcntl(2), and its seals against further seals, shrinking, growing and writing
 F_ADD_SEALS: Final = 1033
 ALL_SEALS: Final = 1 | 2 | 4 | 8
+# shmctl(2)
+_IPC_RMID: Final = 0
 # memfd_create(2)
 _MFD_CLOEXEC: Final = 1
 _MFD_ALLOW_SEALING: Final = 2
@@ -117,6 +119,11 @@ def prctl(option: int, value: int) -> None:
     """Change a property of this process."""
     words = (ctypes.c_ulong(each) for each in (value, 0, 0, 0))
     _check(_libc.prctl(option, *words), "prctl")
+
+
+def remove_shared_memory(segment: int) -> None:
+    """Remove a shared memory segment of System V."""
+    _check(_libc.shmctl(segment, _IPC_RMID, None), "shmctl")
 
 
 def filter_system_calls(instructions: bytes, count: int) -> None:

@@ -208,6 +208,9 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
     Library("pytest", "6.2, 9.2"): {
         "pytest.FixtureDef: func cached_result": "moves fixtures onto the simulated event loop",
         "pytest.FixtureRequest: addfinalizer": "describes the cluster when a teardown fails",
+        "pytest.Function: setup runtest": "runs a search in real time in place of the test",
+        "pytest.TempPathFactory: _basetemp": "gives each run of such a search its own tmp_path",
+        "pytest.TestReport: longrepr": "shows the traceback of the run that failed",
     },
     Library("pytest-kind", "22.11"): {"pytest_kind.KindCluster: __init__": "runs podwire kind"},
 }

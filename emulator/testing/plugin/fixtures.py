@@ -102,7 +102,7 @@ class DeferredFixtures:
         }
 
 
-def check_scopes(item: Any) -> None:
+def check_scopes(item: Any, owner: str = "each test in virtual time") -> None:
     """Raise pytest.UsageError if a test requests an async fixture that outlives its event loop."""
     info = item._fixtureinfo
     for name, definitions in info.name2fixturedefs.items():
@@ -112,9 +112,8 @@ def check_scopes(item: Any) -> None:
             continue
         if _is_async(_unwrapped(definition.func)):
             raise pytest.UsageError(
-                f"the async fixture {name!r} has scope {definition.scope!r}, but each test in "
-                "virtual time has a separate event loop: use scope 'function', or make the "
-                "fixture synchronous"
+                f"the async fixture {name!r} has scope {definition.scope!r}, but {owner} has a "
+                "separate event loop: use scope 'function', or make the fixture synchronous"
             )
 
 

@@ -103,7 +103,11 @@ def _standard_files() -> list[os.stat_result]:
 
 def cpu_share(config: pytest.Config) -> int:
     """Return how many CPUs this process may use, beside the other workers of xdist."""
-    workers = getattr(config, "workerinput", {}).get("workercount", 1)
-    sharing = int(from_controller(config).get("workers_on_host", workers))
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    return max(1, min(MAX_WORKERS, (cpus or 1) // sharing))
+    return max(1, min(MAX_WORKERS, (cpus or 1) // workers_on_host(config)))
+
+
+def workers_on_host(config: pytest.Config) -> int:
+    """Return how many pytest processes share the host, including this one."""
+    workers = getattr(config, "workerinput", {}).get("workercount", 1)
+    return int(from_controller(config).get("workers_on_host", workers))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 WHERE: Final = "@pytest.mark.podwire"
 # The arguments that configure the run of the test instead of its cluster.
-RUN_OPTIONS: Final = ("seed", "explore", "replay", "time_limit")
+RUN_OPTIONS: Final = ("seed", "explore", "replay", "time_limit", "concurrency")
 
 
 @dataclass(frozen=True)
@@ -33,6 +33,11 @@ class Settings:
         return self.cluster.get("time") == "virtual"
 
     @property
+    def is_repeated(self) -> bool:
+        """Whether the test runs many times, for a search or for replay files."""
+        return "explore" in self.options or bool(self.options.get("replay"))
+
+    @property
     def seed(self) -> int:
         """The seed, which is 0 by default."""
         return int(self.options.get("seed", 0))
@@ -44,12 +49,28 @@ def settings_of(item: pytest.Item) -> Settings:
     for marker in _markers(item):
         merged |= _arguments(marker)
     options: dict[str, Any] = {name: merged.pop(name) for name in RUN_OPTIONS if name in merged}
-    for name in ("explore", "replay", "time_limit"):
-        if name in options and merged.get("time") != "virtual":
-            raise pytest.UsageError(f'{WHERE}: {name} needs time="virtual"')
+    _check_time(item, Settings(merged, options))
     if "explore" in options and item.config.getoption("--podwire-seed") is not None:
         options["seed"] = options_of(item.config).seed
     return Settings(merged, options)
+
+
+def _check_time(item: pytest.Item, settings: Settings) -> None:
+    """Raise pytest.UsageError for an option that has no effect in the test's kind of time."""
+    options = settings.options
+    if settings.is_virtual:
+        if "concurrency" in options:
+            raise pytest.UsageError(f"{WHERE}: concurrency applies only to real time")
+        return
+    for name in ("explore", "replay"):
+        if options.get(name) and "podwire_cluster" not in getattr(item, "fixturenames", ()):
+            raise pytest.UsageError(
+                f'{WHERE}: {name} needs time="virtual" or the fixture podwire_cluster'
+            )
+    if "time_limit" in options and not settings.is_repeated:
+        raise pytest.UsageError(f'{WHERE}: time_limit needs time="virtual", explore or replay')
+    if "concurrency" in options and not settings.is_repeated:
+        raise pytest.UsageError(f"{WHERE}: concurrency needs explore or replay")
 
 
 def _markers(item: pytest.Item) -> Iterator[Any]:
@@ -76,7 +97,7 @@ def _arguments(marker: Any) -> dict[str, Any]:
         )
     if type(found.get("seed", 0)) is not int:
         raise pytest.UsageError(f"{WHERE}: seed: expected an integer, got {found['seed']!r}")
-    for name in ("explore", "time_limit"):
+    for name in ("explore", "time_limit", "concurrency"):
         if type(value := found.get(name, 1)) is not int or value < 1:
             raise pytest.UsageError(f"{WHERE}: {name}: expected a positive integer, got {value!r}")
     if "replay" in found:

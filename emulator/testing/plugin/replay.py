@@ -9,7 +9,7 @@ import shlex
 import tempfile
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import pytest
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.plugin.marker import Settings
-    from podwire.emulator.testing.plugin.virtual import VirtualTest
+
 
 OPTION: Final = "--podwire-replay"
 FOLDER: Final = ".podwire-replays"
@@ -36,6 +36,10 @@ FOLDER: Final = ".podwire-replays"
 PROPERTY: Final = "podwire_replay"
 MAX_NAME: Final = 80
 MAX_SHOWN_FAULTS: Final = 50
+RAN_ONCE: Final = (
+    "nearby runs need virtual time, without @given; in real time, a replay is repeated if the "
+    "marker has explore or replay, unless an option such as --pdb is given"
+)
 
 
 class ReplayFile(NamedTuple):
@@ -48,6 +52,19 @@ class ReplayFile(NamedTuple):
     is_scheduled: bool = False
     # False once a nearby run has failed instead of the file's.
     is_exact: bool = True
+
+
+class RepeatedTest(Protocol):
+    """What the report needs of a test that may have run many times."""
+
+    # What a search or a replay found, and the plan of the run that failed.
+    summary: str
+    plan: ChaosPlan
+    # The failure, if only a fork had it, and the file that the run belongs to.
+    failure: Failure | None
+    replayed: ReplayFile | None
+    cluster_seed: int
+    limit_s: int | None
 
 
 def replay_of(config: pytest.Config) -> ReplayFile | None:
@@ -123,7 +140,7 @@ def check_used(item: pytest.Item, cluster: Cluster | None) -> None:
     check_blocks(file, 0 if cluster is None else len(cluster._chaos.measured_s))
     is_reported = any(name == PROPERTY for name, _ in item.user_properties)
     if file.replay.seed is not None and not is_reported:
-        report_pass(item, file, 1, ["nearby runs need virtual time, without @given"])
+        report_pass(item, file, 1, [RAN_ONCE])
 
 
 def check_blocks(file: ReplayFile, entered: int) -> None:
@@ -147,7 +164,7 @@ def add_section(
     report: Any,
     error: BaseException | None,
     cluster: Cluster | None,
-    test: VirtualTest | None,
+    test: RepeatedTest | None,
 ) -> None:
     """Add the result of a search or a replay, and the faults of ``chaos()``, to a failure."""
     plan = test.plan if test is not None else ChaosPlan() if cluster is None else cluster._chaos
@@ -181,7 +198,7 @@ def add_section(
 
 
 def _replay_of_run(
-    item: pytest.Item, plan: ChaosPlan, test: VirtualTest | None, failure: Failure | None
+    item: pytest.Item, plan: ChaosPlan, test: RepeatedTest | None, failure: Failure | None
 ) -> Replay:
     """Return what a replay file records about the run that has just failed."""
     steps = (*plan.injected,)

@@ -52,7 +52,7 @@ class VirtualTest:
         # A replay file can replace the marker's seed.
         self.cluster_seed = settings.seed
         # Whether runs start as those of a search do, and fail with the errors of served code.
-        self.is_searched = "explore" in settings.options or bool(settings.options.get("replay"))
+        self.is_searched = settings.is_repeated
         self.on_schedule: ScheduleHook | None = None
         # For the report: the file that a failed run belongs to, and a failure that only a fork had.
         self.replayed: ReplayFile | None = None

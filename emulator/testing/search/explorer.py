@@ -141,14 +141,15 @@ class _Search:
             return Result("The first run, without faults, ended abnormally.", calm_run, calm)
         if calm.failure or calm.is_skipped:
             was_repeated = not calm_run.skips_teardown
-            return Result(FAILS_WITHOUT_FAULTS, calm_run, calm, suspects_leftovers=was_repeated)
+            first = Result(FAILS_WITHOUT_FAULTS, calm_run, calm, suspects_leftovers=was_repeated)
+            return first if calm.is_skipped else self._mode.conclude_first(first)
         self._workers.limit_s = real_limit_s(time.monotonic() - began_at)
         self._tally.add("Without faults", calm)
 
         with contextlib.closing(Backlog[_Lesson]()) as lessons:
             found = self._first_failure(self._runs(calm_run, calm, lessons), lessons)
         if found is None:
-            summary = self._tally.summary()
+            summary = "; ".join(filter(None, (self._tally.summary(), self._mode.remark())))
             return Result(summary, served_errors=tuple(self._tally.errors.values()))
         assert found.outcome is not None
         self._tally.add_failure(found.summary, found.outcome)

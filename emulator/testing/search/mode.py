@@ -39,3 +39,7 @@ class Mode(NamedTuple):
     conclude: Callable[[Pool, Run, Result], Result]
     # Whether runs report the lines that they reach, from which the guide learns.
     is_guided: bool = True
+    # Examines a failure of the run without faults.
+    conclude_first: Callable[[Result], Result] = lambda found: found
+    # Returns what to add to the summary of a search that passes, or "".
+    remark: Callable[[], str] = lambda: ""

@@ -1,4 +1,4 @@
-"""One run of a search: its input, its limit in virtual time, and its outcome."""
+"""One run of a search: its input, its time limit, and its outcome."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Run(NamedTuple):
     """The input of one run, which a worker copies into the cluster's ``ChaosPlan``."""
 
     choice: Choice
-    # The limit in virtual time.
+    # The limit in the time of the test, virtual or real.
     limit_s: int | None
     # The length of each ``chaos()`` block in the run without faults; None outside a search.
     lengths_s: tuple[float, ...] | None = ()
@@ -92,10 +92,15 @@ class Outcome(NamedTuple):
     scopes: tuple[Scope, ...] = ()
     # The run's faults with their anchors, if it was asked for these.
     anchored: tuple[Step, ...] = ()
+    # Only in real time: pytest's serialized report of a failure, whether the run lacked CPU time,
+    # and the highest number of runs that accompanied it.
+    report: dict[str, Any] | None = None
+    is_starved: bool = False
+    others: int = 0
 
 
 class NeverEndsError(PodwireError):
-    """A run reached its limit in virtual time."""
+    """A run reached its time limit."""
 
 
 def _waits_at(task: asyncio.Task[Any]) -> str:
@@ -107,6 +112,16 @@ def _waits_at(task: asyncio.Task[Any]) -> str:
             place = f"{frame.f_code.co_filename}:{frame.f_lineno} in {frame.f_code.co_name}"
         waiting = waiting.cr_await
     return place
+
+
+def describe_waiting_tasks(test: asyncio.Task[Any]) -> str:
+    """Return the lines at which the task of the test and the other tasks wait."""
+    lines = [f"the test waits at {_waits_at(test) or 'an unknown place'}"]
+    other_places = {_waits_at(task) for task in asyncio.all_tasks() - {test}}
+    other_places.discard("")
+    for place in sorted(other_places)[:MAX_SHOWN_TASKS]:
+        lines.append(f"a task waits at {place}")
+    return "\n".join(lines)
 
 
 class _TimeLimit:
@@ -138,21 +153,12 @@ class _TimeLimit:
 
     def _expire(self) -> None:
         if not self.report:
-            self.report = self._describe_waiting_tasks()
+            self.report = (
+                f"the test did not end within {self._limit_s} s of virtual time: add the missing "
+                f"timeout, or raise the marker's time_limit\n{describe_waiting_tasks(self._task)}"
+            )
         self._task.cancel()
         self._timer = self._loop.call_later(CANCEL_AGAIN_S, self._expire)
-
-    def _describe_waiting_tasks(self) -> str:
-        lines = [
-            f"the test did not end within {self._limit_s} s of virtual time: add the missing "
-            "timeout, or raise the marker's time_limit",
-            f"the test waits at {_waits_at(self._task) or 'an unknown place'}",
-        ]
-        other_places = {_waits_at(task) for task in asyncio.all_tasks() - {self._task}}
-        other_places.discard("")
-        for place in sorted(other_places)[:MAX_SHOWN_TASKS]:
-            lines.append(f"a task waits at {place}")
-        return "\n".join(lines)
 
 
 @contextlib.asynccontextmanager

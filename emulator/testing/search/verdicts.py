@@ -1,8 +1,8 @@
-"""The sentences that report the result of a replay."""
+"""The sentences that report the result of a replay, and the runs of a search in real time."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.testing.search.core.steps import entry_line
@@ -12,7 +12,12 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.search.core.steps import Step
     from podwire.emulator.testing.search.failure import Failure
+    from podwire.emulator.testing.search.realtime.rates import Rate
     from podwire.emulator.testing.search.replay_file import Replay
+    from podwire.emulator.testing.search.runs import Run
+
+BY_CHANCE: Final = "timing varies in real time, so a rare failure may have been missed"
+MAX_NAMED_SEEDS: Final = 5
 
 
 def failed(
@@ -56,6 +61,24 @@ def not_permitted(steps: Sequence[Step]) -> list[str]:
         return []
     fault = entry_line(steps[0].entry()).removeprefix("- ")
     return [f"the file has {fault}, which chaos() does not permit"]
+
+
+def frequency(rate: Rate) -> str:
+    """Report how many replays in real time had the recorded failure."""
+    return f"The recorded failure occurred in {'; '.join([rate.share('replay'), *rate.remarks()])}."
+
+
+def concurrency(peak: int, discarded: Sequence[Run]) -> str:
+    """Return the remark on a search in real time that has passed."""
+    text = f"up to {peak} ran concurrently" if peak > 1 else "they ran one at a time"
+    if discarded:
+        seeds = [str(run.choice.seed) for run in discarded[:MAX_NAMED_SEEDS]]
+        seeds += ["..."] if discarded[MAX_NAMED_SEEDS:] else []
+        text += (
+            f"; {counted(len(discarded), 'run')} failed while the host was overloaded, and passed "
+            f"when repeated (seed {', '.join(seeds)})"
+        )
+    return text
 
 
 def _with_code(failure: Failure) -> str:

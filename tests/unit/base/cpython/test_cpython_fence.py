@@ -41,6 +41,7 @@ OPEN_ATTRIBUTES = {
     *("verify_flags", "verify_code", "verify_message", "library", "reason"),  # ssl
     *("obj", "sections", "kind_bin", "inner_test"),  # pytest, its options and Hypothesis
     *("text_factory", "isolation_level"),  # sqlite3
+    "tempdir",  # tempfile
     *("_podwire_clock", "_chaos"),
 }
 

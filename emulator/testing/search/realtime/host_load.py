@@ -1,0 +1,60 @@
+"""Reads which resources the host offers to a search, and how busy its CPUs are."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.supervisor.capacity import control_groups, find_capacity
+from podwire.emulator.testing.search.core.concurrency import WINDOW_S, Resources
+from podwire.emulator.testing.search.realtime.process_tree import read_text
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# The columns of /proc/stat in which a CPU is idle or waits for I/O.
+IDLE_COLUMNS: Final = (4, 5)
+
+
+def find_resources(sharing: int, root: Path = Path("/")) -> Resources:
+    """Return the part of the host for one of ``sharing`` pytest processes."""
+    cpus = min([len(os.sched_getaffinity(0)), *_quotas(root)])
+    memory_bytes = find_capacity(root).memory_bytes
+    return Resources(cpus / sharing, None if memory_bytes is None else memory_bytes // sharing)
+
+
+def _quotas(root: Path) -> Iterator[float]:
+    """Yield the CPU limits of the cgroups around this process, in CPUs."""
+    texts = [read_text(f"{group}/cpu.max") for group in control_groups(root)]
+    # In a container with cgroups of version 1, this directory is its own group.
+    old = root / "sys/fs/cgroup/cpu"
+    texts.append(" ".join(read_text(f"{old}/cpu.cfs_{name}_us") for name in ("quota", "period")))
+    for words in map(str.split, texts):
+        if len(words) == 2 and words[0].isdigit():  # neither "max" nor -1
+            yield int(words[0]) / int(words[1])
+
+
+class IdleCpus:
+    """Measures how many of the CPUs that this process may use have recently been idle."""
+
+    def __init__(self) -> None:
+        self._names = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+        self._read_at, self._idle_s = time.monotonic(), self._read_idle_s()
+        self._latest = 0.0
+
+    def latest(self) -> float:
+        """Return the mean of the last complete window; call this at least once in each."""
+        now = time.monotonic()
+        if now - self._read_at >= WINDOW_S:
+            idle_s = self._read_idle_s()
+            self._latest = (idle_s - self._idle_s) / (now - self._read_at)
+            self._read_at, self._idle_s = now, idle_s
+        return self._latest
+
+    def _read_idle_s(self) -> float:
+        rows = (line.split() for line in read_text("/proc/stat").splitlines())
+        own_rows = [row for row in rows if row and row[0] in self._names]
+        ticks = sum(int(row[column]) for row in own_rows for column in IDLE_COLUMNS)
+        return ticks / os.sysconf("SC_CLK_TCK")
