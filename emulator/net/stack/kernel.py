@@ -163,6 +163,8 @@ class Kernel:
         for device in reversed(ns.link_table.sorted()):
             ns.link_table.remove(device)
         del self._namespaces[name]
+        for other in self._namespaces.values():
+            other.release_netnsid(ns)
         self._dirty.pop(name, None)
         self._ns_timers.pop(name, None)
         self.invalidate_flows()

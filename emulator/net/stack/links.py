@@ -182,6 +182,7 @@ class Links:
         # veth_newlink registers the peer first.
         other.link_table._register(far, mtu, attrs)
         self._register(near, mtu, attrs)
+        near.number_namespaces()
 
     def free_name(self, stem: str) -> str:
         """The first free name of a stem: veth0, veth1 …"""
@@ -469,4 +470,6 @@ class Links:
         self._ns.sysctl.device_removed(device.name)
         device.ns = to
         to.link_table.adopt(device, device.index)
+        if isinstance(device, Veth):
+            device.number_namespaces()
         self._ns.kernel.invalidate_flows()

@@ -272,8 +272,15 @@ class NetNs(Lookups):
         return tuple(dict.fromkeys(port for port, _ in self.vteps))
 
     def netnsid(self, other: NetNs) -> int:
-        """The number that this namespace has for another one (RTM_NEWNSID)."""
-        return self._netnsids.setdefault(other.name, len(self._netnsids))
+        """The number that this namespace has for another one (RTM_NEWNSID): the lowest free one."""
+        if other.name not in self._netnsids:
+            taken = set(self._netnsids.values())
+            self._netnsids[other.name] = min(set(range(len(taken) + 1)) - taken)
+        return self._netnsids[other.name]
+
+    def release_netnsid(self, other: NetNs) -> None:
+        """Free the number of a namespace that is deleted."""
+        self._netnsids.pop(other.name, None)
 
     def next_ident(self) -> int:
         """The identification of the next packet the kernel makes."""

@@ -60,6 +60,12 @@ class Veth(Device):
         """Both ends are up."""
         return self.up and self.peer is not None and self.peer.up
 
+    def number_namespaces(self) -> None:
+        """Give each end's namespace a number in the other's, before anyone lists the devices."""
+        if self.peer is not None and self.peer.ns is not self.ns:
+            self.ns.netnsid(self.peer.ns)
+            self.peer.ns.netnsid(self.ns)
+
     def on_change(self) -> None:
         """The other end gained or lost its carrier."""
         if self.peer is not None and self.peer.master is not None:

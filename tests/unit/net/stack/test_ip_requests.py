@@ -60,6 +60,17 @@ def test_a_moved_veth_takes_a_free_index_and_loses_its_addresses(kernel: Kernel)
     assert root.link("a").link_netnsid == 0
 
 
+def test_a_namespace_gets_the_lowest_free_number_whoever_lists_devices(kernel: Kernel) -> None:
+    def add(name: str) -> None:
+        kernel.root.link_add(name, "veth", peer="eth0", peer_ns=kernel.netns_add(name))
+
+    add("a")
+    add("b")
+    kernel.netns_del("a")
+    add("c")
+    assert [kernel.root.link(name).link_netnsid for name in "bc"] == [1, 0]
+
+
 def test_deleting_a_namespace_deletes_its_veth_peers(kernel: Kernel) -> None:
     root, pod = kernel.root, kernel.netns_add("pod")
     root.link_add("cni0", "bridge")
