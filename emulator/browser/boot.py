@@ -26,11 +26,14 @@ def behave_as_in_browser() -> None:
     """Install the replacements that affect a run; CPython needs ``-X`` with ``AS_IN_BROWSER``."""
     if not IN_BROWSER:
         raise PodwireError("only 'podwire learn replay' can start this interpreter")
-    from podwire.emulator.browser.replacements import task_order
     from podwire.emulator.browser.replacements.unavailable import UnavailableLibraries
 
     _replace("ssl")
     sys.meta_path.insert(0, UnavailableLibraries())
+    # These import aiohttp, which must see the replacements above.
+    from podwire.emulator.browser.replacements import loop_clocks, task_order
+
+    loop_clocks.install()
     task_order.install()
 
 

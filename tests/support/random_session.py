@@ -3,9 +3,11 @@
 python -X podwire-as-in-browser -m tests.support.random_session NETWORK SEED COMMANDS
 """
 
+import itertools
 import json
 import random
 import sys
+import time
 
 # The output of each depends on random numbers, on the order of events, on times or on the host.
 COMMANDS = (
@@ -50,5 +52,7 @@ if __name__ == "__main__":
     if sys.platform != "emscripten":
         from podwire.emulator.browser.boot import behave_as_in_browser
 
+        # A learner is slow, but a replay is not.
+        time.monotonic = itertools.count(step=100.0).__next__
         behave_as_in_browser()
     print(json.dumps(record(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]))))
