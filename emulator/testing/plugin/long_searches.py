@@ -15,6 +15,7 @@ import pytest
 
 from podwire.emulator.base.files.output_file import names_descriptor, write_output_file
 from podwire.emulator.cluster.multihost.link.protocol import version as podwire_version
+from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.plugin import spreading
 from podwire.emulator.testing.plugin.search_options import (
     WORKER_INPUT,
@@ -79,7 +80,7 @@ class _Runner:
         """Move the entry of a search to the report."""
         outcome = yield
         if outcome.excinfo is None and ENTRY in vars(item):
-            setattr(outcome.get_result(), ENTRY, vars(item).pop(ENTRY))
+            vars(outcome.get_result())[ENTRY] = vars(item).pop(ENTRY)
 
 
 class _Collector:
@@ -140,14 +141,14 @@ class _Collector:
         """Write the final file; pytest also calls this after Ctrl-C."""
         self._write(int(session.exitstatus))
         if self._write_error and session.exitstatus == pytest.ExitCode.OK:
-            session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
+            assign("pytest.Session: exitstatus", session, pytest.ExitCode.INTERNAL_ERROR)
 
     @pytest.hookimpl(trylast=True)
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         """Show the runs, faults and labels of each search."""
-        lines = [line for entry in self._entries() for line in summary.lines_of(entry)]
         if self._config.getoption("collectonly"):
             return
+        lines = [line for entry in self._entries() for line in summary.lines_of(entry)]
         shard = "" if self._options.shard is None else f" of shard {self._options.shard}"
         terminalreporter.section(f"podwire: search summary{shard}")
         terminalreporter.line("\n".join(lines) or "No search ran; a search needs explore=N.")

@@ -239,7 +239,7 @@ def _section(item: pytest.Item, report: Any, run: Replay, file: ReplayFile | Non
             run = run._replace(chaos=file.replay.chaos)
         path = _save(item.config, item.name, run.text())
         # xdist sends a report's attributes to its controller; see ``receive``.
-        report.podwire_replay_file = {
+        vars(report)["podwire_replay_file"] = {
             "name": item.name,
             "text": run.text(),
             "path": path,

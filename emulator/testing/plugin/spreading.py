@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import pytest
 
+from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.plugin.marker import settings_of
 from podwire.emulator.testing.search.core.shards import Shard
 
@@ -28,7 +29,7 @@ def choose_scheduler(config: pytest.Config) -> None:
     if mode not in ("load", "loadgroup"):
         raise pytest.UsageError(f"{OPTION} needs --dist=load or loadgroup, got --dist={mode}")
     # The default scheduler sends consecutive items to one worker.
-    config.option.dist = "loadgroup"
+    assign("argparse.Namespace: dist", config.option, "loadgroup")
 
 
 def spread(items: list[pytest.Item], workers: int) -> None:
@@ -65,10 +66,10 @@ def _can_spread(item: pytest.Function) -> bool:
         return False  # the test reports it
     if "explore" not in settings.options:
         return False
-    # The marker of a module or class may also cover tests that are not searched.
     if settings.is_virtual:
+        # The marker of a module or class may also cover synchronous tests, which run once.
         return inspect.iscoroutinefunction(item.obj)
-    return "podwire_cluster" in item.fixturenames
+    return "name" not in settings.cluster  # two clusters cannot have the same name
 
 
 def _part(item: pytest.Function, part: Shard) -> pytest.Item:
@@ -76,18 +77,19 @@ def _part(item: pytest.Function, part: Shard) -> pytest.Item:
         item.parent,
         name=item.name,
         callspec=getattr(item, "callspec", None),
+        callobj=item.obj,
         fixtureinfo=item._fixtureinfo,
+        keywords=item.keywords,
         originalname=item.originalname,
     )
     # Other plugins may have added to these.
-    copy.own_markers = [*item.own_markers]
-    copy.keywords.update({marker.name: marker for marker in item.own_markers})
-    copy.user_properties = [*item.user_properties]
+    copy.own_markers[:] = item.own_markers
+    copy.user_properties[:] = item.user_properties
     node_id = f"{item.nodeid}{GROUP}{part.remainder + 1}"
-    if hasattr(copy, "_id"):  # pytest 9.2 and later
-        copy._id = type(copy._id).parse(node_id)
+    if hasattr(copy, "_id"):  # as in pytest 9.2
+        assign("pytest.Item: _id", copy, type(copy._id).parse(node_id))
     else:
-        copy._nodeid = node_id
-    copy._podwire_part, copy._podwire_test = part, item.nodeid
+        assign("pytest.Item: _nodeid", copy, node_id)
+    vars(copy).update(_podwire_part=part, _podwire_test=item.nodeid)
     spread_item: pytest.Item = copy
     return spread_item
