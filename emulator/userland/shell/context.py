@@ -31,6 +31,8 @@ MAX_DIGITS = 18  # always fits into 64 bits
 MAX_EXPANSION_BYTES = 2 * 1024 * 1024
 # Size of a pipe's buffer, as on Linux.
 PIPE_BYTES = 65536
+# What stdio collects before it writes to a pipe.
+STDIO_BYTES = 4096
 READ_BYTES = 65536
 # Lines that mean Ctrl-C and Ctrl-D; ``podwire shell`` sends them, as it edits lines by itself.
 INTERRUPT = "\x03"
@@ -100,6 +102,9 @@ class Pipe:
         self.reader.set_transport(self._transport)
         self._reader_closed = False
         self._writer_closed = False
+        # The bytes that were written since the reader's last turn, and since the last ``drain``.
+        self._batch_bytes = 0
+        self._has_new_data = False
 
     def write(self, data: bytes) -> None:
         """Append the bytes; raises BrokenPipeError if an end is closed."""
@@ -107,12 +112,23 @@ class Pipe:
             raise BrokenPipeError
         if data:
             self.reader.feed_data(data)
+            self._batch_bytes += len(data)
+            self._has_new_data = True
 
     async def drain(self) -> None:
-        """Let the reader run, and wait while the pipe is full."""
+        """Wait while the pipe is full; raises BrokenPipeError if the reader exits meanwhile.
+
+        A busy writer lets the reader run only after STDIO_BYTES.  As on Linux, a short output is
+        therefore complete before ``head -1`` exits, and does not fail under ``pipefail``.
+        """
+        is_full = not self._transport.flowing.is_set()
+        is_busy, self._has_new_data = self._has_new_data, False
+        if is_busy and self._batch_bytes < STDIO_BYTES and not is_full:
+            return
+        self._batch_bytes = 0
         await asyncio.sleep(0)
         await self._transport.flowing.wait()
-        if self._reader_closed:
+        if is_full and self._reader_closed:
             raise BrokenPipeError
 
     def close_write(self) -> None:
