@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import advise
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.metallb import objects
@@ -140,9 +141,12 @@ def warnings(kind: str, obj: Object, *, has_routers: bool, has_ipv6: bool = Fals
     if kind == "BGPPeer" and not has_ipv6 and ":" in spec.get("peerAddress", ""):
         yield "this cluster has no IPv6: no session is established with this peer"
     if kind == "BGPPeer" and not has_routers:
+        remedy = advise(
+            "add racks, routers or clients to the cluster file", in_browser="use an L2Advertisement"
+        )
         yield (
             "this cluster has no router or client to peer with, and sessions with routers outside "
-            "it are not emulated; add racks, routers or clients to the cluster file"
+            f"it are not emulated; {remedy}"
         )
     if kind == "IPAddressPool" and not has_ipv6 and ":" in "".join(spec.get("addresses") or ()):
         yield "this cluster has no IPv6: Services get only the pool's IPv4 addresses"
