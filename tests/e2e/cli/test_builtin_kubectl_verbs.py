@@ -1,4 +1,4 @@
-"""auth, cp, debug, diff, events and explain: the built-in kubectl prints what the stock one does.
+"""The built-in kubectl prints what the stock one does for auth, debug, describe and other verbs.
 
 Both run on one cluster with RBAC.  The stock one is the release that the built-in one imitates.
 """
@@ -68,6 +68,74 @@ message: " a message\\n"
 firstTimestamp: "2001-07-01T00:00:00Z"
 %s
 """
+NETWORKING = """
+{apiVersion: v1, kind: Namespace, metadata: {name: net}}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: closed, namespace: net}
+spec: {podSelector: {}}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: with-every-field, namespace: net, labels: {a: b}}
+spec:
+  podSelector: {matchLabels: {k8s-app: web}}
+  ingress:
+  - {}
+  - ports: [{port: http}, {port: 80, endPort: 90}, {protocol: UDP}]
+    from:
+    - {namespaceSelector: {}, podSelector: {matchLabels: {a: b, c: d}}}
+    - podSelector: {matchExpressions: [{key: a, operator: In, values: [b, c]}]}
+  egress:
+  - to: [ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16, 10.2.0.0/16]}, ipBlock: {cidr: "::/0"}]
+  - ports: [{port: 53, protocol: UDP}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: manual, namespace: net}
+spec: {ports: [{name: http, port: 80}]}
+---
+{apiVersion: v1, kind: Service, metadata: {name: idle, namespace: net}, spec: {ports: [port: 80]}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: manual, namespace: net, labels: {kubernetes.io/service-name: manual}}
+addressType: IPv4
+ports: [{name: http, port: 8080}]
+endpoints:
+- {addresses: [10.9.0.1], hostname: a, nodeName: node-0, zone: z, targetRef: {kind: Pod, name: a}}
+- {addresses: [10.9.0.2], conditions: {ready: false}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: empty, namespace: net}
+addressType: IPv4
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: rules, namespace: net, annotations: {a: b}}
+spec:
+  ingressClassName: other
+  tls: [{hosts: [a.example], secretName: keys}, {hosts: [b.example]}]
+  rules:
+  - host: a.example
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: manual, port: {number: 80}}}}
+      - {path: /named, pathType: Exact, backend: {service: {name: manual, port: {name: http}}}}
+      - {path: /port, pathType: Exact, backend: {service: {name: manual, port: {number: 81}}}}
+  - http:
+      paths:
+      - {path: /idle, pathType: Prefix, backend: {service: {name: idle, port: {number: 80}}}}
+      - {path: /typo, pathType: Prefix, backend: {service: {name: nosuch, port: {number: 80}}}}
+      - {path: /files, pathType: Prefix, backend: {resource: {kind: Bucket, name: files}}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: fallback, namespace: net}
+spec: {ingressClassName: other, defaultBackend: {service: {name: manual, port: {number: 80}}}}
+"""
 OBJECTS = f"""
 apiVersion: v1
 kind: Pod
@@ -104,6 +172,7 @@ subjects:
 ---
 {SERVICE % 80}
 ---{WIDGETS}
+---{NETWORKING}
 """ + "".join(
     EVENT % each
     for each in (
@@ -130,8 +199,19 @@ auth can-i --list --no-headers {ROBOT}
 auth whoami --as=jäne --as-group=a,b --as-group=c --as-uid=7
 debug web
 diff -f nosuch.yaml
+describe netpol -n net
+describe ingress -n net
+describe endpointslices -n net
+get clusterroles view cluster-admin
 """.strip().splitlines()
 RARE_LINES = f"""
+describe netpol closed -n net
+describe ingress rules -n net
+get clusterrole/view clusterrole/cluster-admin
+delete netpol --all --all-namespaces --dry-run=client
+delete netpol -A -l a=b --dry-run=server
+delete netpol -A
+delete netpol closed -A
 explain deploy --recursive
 explain netpol.spec.ingress.from.
 explain ingresses.networking.k8s.io.spec.rules -R --max-depth=2

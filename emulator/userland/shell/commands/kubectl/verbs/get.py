@@ -127,6 +127,17 @@ async def _print_objects(kube: Session, selections: list[Selection]) -> int:
     return status
 
 
+def _merged(selections: list[Selection]) -> list[Selection]:
+    """Join consecutive names of one kind, as in ``pod/a pod/b``, because they share a table."""
+    merged: list[Selection] = []
+    for each in selections:
+        if merged and merged[-1].kind == each.kind and merged[-1].names and each.names:
+            merged[-1] = each._replace(names=(*merged[-1].names, *each.names))
+        else:
+            merged.append(each)
+    return merged
+
+
 class _Tables:
     """Prints one table for each kind."""
 
@@ -141,17 +152,20 @@ class _Tables:
         if watches and len(self._selections) != 1:
             raise UsageError("you may only specify a single resource type")
         kinds = {selection.kind for selection in self._selections}
-        for selection in self._selections:
+        for selection in _merged(self._selections):
             table = self._table(selection.kind, with_kind=len(kinds) > 1)
             document: Object = {}
             if selection.names:
+                rows: list[Object] = []
                 for name in selection.names:
                     try:
                         document = await self._read(selection.kind, name)
                     except ApiError as error:
                         status |= _report(kube, error)
                         continue
-                    self._print(table, document)
+                    rows += document.get("rows") or ()
+                if rows:
+                    self._print(table, {**document, "rows": rows})
             else:
                 document = await self._read(selection.kind)
                 if document.get("rows") and not kube.args.on("watch-only"):

@@ -1,4 +1,4 @@
-"""The descriptions of Services and Endpoints."""
+"""The descriptions of Services, Endpoints and EndpointSlices."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import (
+    NONE,
     Lines,
     Related,
     describe_events,
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 # More addresses are only counted.
 MAX_ADDRESSES = 3
+SERVICE_LABEL = "kubernetes.io/service-name"
+_UNSET = "<unset>"
 
 
 def describe_service(lines: Lines, service: Object, related: Related) -> None:
@@ -61,17 +64,23 @@ def describe_service(lines: Lines, service: Object, related: Related) -> None:
 
 
 def _port(lines: Lines, port: Object, related: Related) -> None:
-    name, protocol = port.get("name") or "<unset>", port.get("protocol") or "TCP"
+    name, protocol = port.get("name") or _UNSET, port.get("protocol") or "TCP"
     lines.add(f"Port:\t{name}\t{port['port']}/{protocol}")
     if not lines.release.has_old_describe:
         lines.field("TargetPort", f"{port.get('targetPort')}/{protocol}")
     if port.get("nodePort"):
         lines.add(f"NodePort:\t{name}\t{port['nodePort']}/{protocol}")
-    found = list(_addresses(related.endpoints, port.get("name") or ""))
+    text = ready_endpoints(related.endpoints, port.get("name") or "")
+    lines.field("Endpoints", text if lines.release.is_current else or_none(text))
+
+
+def ready_endpoints(endpoints: Iterable[Object], port_name: str) -> str:
+    """Return the first addresses at a port of Endpoints or EndpointSlices, and count the rest."""
+    found = list(_addresses(endpoints, port_name))
     text = ",".join(found[:MAX_ADDRESSES])
     if len(found) > MAX_ADDRESSES:
         text += f" + {len(found) - MAX_ADDRESSES} more..."
-    lines.field("Endpoints", text if found or lines.release.is_current else or_none(text))
+    return text
 
 
 def _addresses(endpoints: Iterable[Object], name: str) -> Iterable[str]:
@@ -109,7 +118,34 @@ def describe_endpoints(lines: Lines, endpoints: Object, related: Related) -> Non
             lines.add("Name\tPort\tProtocol", 2)
             lines.add("----\t----\t--------", 2)
             for port in subset["ports"]:
-                name = port.get("name") or "<unset>"
+                name = port.get("name") or _UNSET
                 lines.add(f"{name}\t{port['port']}\t{port.get('protocol')}", 2)
         lines.add("")
+    describe_events(lines, related)
+
+
+def describe_endpoint_slice(lines: Lines, endpoint_slice: Object, related: Related) -> None:
+    """Describe an EndpointSlice with its ports and endpoints."""
+    lines.heading(endpoint_slice)
+    lines.field("AddressType", endpoint_slice["addressType"])
+    if ports := items(endpoint_slice, "ports"):
+        lines.add("Ports:")
+        lines.columns("Name", "Port", "Protocol")
+        for port in ports:
+            name, number = port.get("name") or _UNSET, port.get("port", _UNSET)
+            lines.add(f"{name}\t{number}\t{port.get('protocol')}", 1)
+    else:
+        lines.add(f"Ports: {_UNSET}")
+    endpoints = items(endpoint_slice, "endpoints")
+    lines.add("Endpoints:" if endpoints else f"Endpoints: {NONE}")
+    for endpoint in endpoints:
+        lines.field("- Addresses", or_none(", ".join(endpoint["addresses"])), 1)
+        lines.add("Conditions:", 2)
+        ready = dig(endpoint, "conditions", "ready")
+        lines.field("Ready", _UNSET if ready is None else str(ready).lower(), 3)
+        lines.field("Hostname", endpoint.get("hostname", _UNSET), 2)
+        if target := endpoint.get("targetRef"):
+            lines.field("TargetRef", f"{target.get('kind', '')}/{target.get('name', '')}", 2)
+        lines.field("NodeName", endpoint.get("nodeName", _UNSET), 2)
+        lines.field("Zone", endpoint.get("zone", _UNSET), 2)
     describe_events(lines, related)

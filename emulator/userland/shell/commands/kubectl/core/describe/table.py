@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.commands.kubectl.core.describe import (
+    ingress,
+    network_policy,
     node,
     others,
     pod,
@@ -26,6 +28,9 @@ DESCRIPTIONS: Final[Mapping[str, Describe]] = {
     "Pod": pod.describe_pod,
     "Service": service.describe_service,
     "Endpoints": service.describe_endpoints,
+    "EndpointSlice": service.describe_endpoint_slice,
+    "Ingress": ingress.describe_ingress,
+    "NetworkPolicy": network_policy.describe_network_policy,
     "Node": node.describe_node,
     "Namespace": others.describe_namespace,
     "ConfigMap": others.describe_config_map,
@@ -36,10 +41,18 @@ DESCRIPTIONS: Final[Mapping[str, Describe]] = {
     "ReplicationController": work.describe_replica_set,
     "DaemonSet": work.describe_daemon_set,
 }
+# The API groups of those kinds.
+_GROUPS: Final = ("", "apps", "extensions", "discovery.k8s.io", "networking.k8s.io")
+
+
+def is_built_in(obj: Object) -> bool:
+    """Return False for a custom resource with a built-in kind's name, such as Calico's policy."""
+    return obj["apiVersion"].rpartition("/")[0] in _GROUPS
 
 
 def describe(release: Release, obj: Object, related: Related) -> str:
     """The description of an object, which has its ``kind``."""
     lines = Lines(release)
-    DESCRIPTIONS.get(obj["kind"], others.describe_any)(lines, obj, related)
+    dedicated = DESCRIPTIONS.get(obj["kind"]) if is_built_in(obj) else None
+    (dedicated or others.describe_any)(lines, obj, related)
     return lines.text()

@@ -34,6 +34,7 @@ class Related(NamedTuple):
     replica_sets: Sequence[Object] = ()
     lease: Object | None = None
     now: float = 0.0
+    services: Sequence[Object] = ()
 
 
 class Lines:

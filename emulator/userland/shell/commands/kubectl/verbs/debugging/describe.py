@@ -15,8 +15,13 @@ from podwire.emulator.kube.client.resource import (
     LEASES,
     PODS,
     REPLICASETS,
+    SERVICES,
 )
-from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.service import SERVICE_LABEL
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import (
+    describe,
+    is_built_in,
+)
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
@@ -82,9 +87,15 @@ async def _complete(kube: Session, obj: Object, related: Related) -> Related:
     metadata = obj["metadata"]
     name, namespace = metadata["name"], metadata.get("namespace", "")
     kind = obj["kind"]
+    if not is_built_in(obj):
+        return related
+    if kind == "Ingress":
+        slices = await kube.list_objects(ENDPOINTSLICES, namespace)
+        services = await kube.list_objects(SERVICES, namespace)
+        return related._replace(endpoints=slices, services=services)
     if kind == "Service":
         if kube.release.is_current:
-            selector = f"kubernetes.io/service-name={name}"
+            selector = f"{SERVICE_LABEL}={name}"
             slices = await kube.list_objects(ENDPOINTSLICES, namespace, labels=selector)
             return related._replace(endpoints=slices)
         chosen = f"metadata.name={name}"
