@@ -310,7 +310,8 @@ async def _run(
     edits = options.tty and window is None
     stdout = _Channel(client, STDOUT, tty=edits, is_wanted=options.stdout)
     if options.tty:
-        stderr = _Channel(client, STDOUT, tty=edits, is_wanted=options.stdout)
+        # One buffer keeps the order of the echo, the output and the errors.
+        stderr = stdout
     else:
         stderr = _Channel(client, STDERR, tty=edits, is_wanted=options.stderr)
     pipe = Pipe() if options.stdin else None
