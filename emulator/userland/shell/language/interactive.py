@@ -101,10 +101,14 @@ async def unalias(shell: Interpreter, words: list[str]) -> int:
 
 
 async def shopt(shell: Interpreter, words: list[str]) -> int:
-    """Turn ``expand_aliases`` on or off; bash's other options have no effect."""
-    if words[1:] not in (["-s", "expand_aliases"], ["-u", "expand_aliases"]):
-        return await without_effect(shell, words)
-    shell.state.expands_aliases = words[1] == "-s"
+    """Set ``expand_aliases`` or ``inherit_errexit``; bash's other options have no effect."""
+    match words[1:]:
+        case ["-s" | "-u" as flag, "expand_aliases"]:
+            shell.state.expands_aliases = flag == "-s"
+        case ["-s" | "-u" as flag, "inherit_errexit"]:
+            shell.state.inherits_errexit = flag == "-s"
+        case _:
+            return await without_effect(shell, words)
     return 0
 
 

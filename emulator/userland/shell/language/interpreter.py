@@ -83,7 +83,7 @@ class Interpreter:
             state = State(
                 list(arguments), set(ctx.env), pid, ctx.clock.monotonic, ctx.clock.monotonic()
             )
-            state.expands_aliases = ctx.shell != "bash"
+            state.expands_aliases = state.inherits_errexit = ctx.shell != "bash"
         self.state = state
         self.state.set_options(options, on=True)
         self.expand = Expander(ctx, self.state, self._substitute, self._substitute_file)
@@ -240,27 +240,28 @@ class Interpreter:
 
     async def _substitute(self, script: Script) -> str:
         """The output of a command substitution."""
-        self._substituted, output = await self._capture(script)
+        inner = self.fork()
+        if not self.state.inherits_errexit:
+            inner.state.options.discard("e")
+        self._substituted, output = await inner._capture(script)
         return output.decode("utf-8", "surrogateescape").replace("\0", "").rstrip("\n")
 
     async def _substitute_file(self, script: Script) -> str:
         """Run a process substitution to its end, and return the name of a file with its output."""
-        status, output = await self._capture(script)
+        status, output = await self.fork()._capture(script)
         if status == EXIT_SIGPIPE:
             raise UsageError(f"<(…) has more than {MAX_EXPANSION_BYTES} bytes; use a pipe")
         self.ctx.files, name = with_descriptor_file(self.ctx.files, output)
         return name
 
     async def _capture(self, script: Script) -> tuple[int, bytes]:
-        """Run commands in a subshell, and return their status and output."""
-        buffer = Buffer()
-        inner = self.fork()
-        inner.ctx.stdout = buffer
+        """Run commands in this subshell, and return their status and output."""
+        self.ctx.stdout = buffer = Buffer()
         try:
-            status = await inner.subshell(inner._sequence(script))
+            status = await self.subshell(self._sequence(script))
         except BrokenPipeError:
             status = EXIT_SIGPIPE
-        await pipelines.wait_for_writers(inner, buffer)
+        await pipelines.wait_for_writers(self, buffer)
         return status, bytes(buffer.data)
 
     async def _sequence(self, tree: Script) -> int:

@@ -100,7 +100,7 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
     number = max((job.number for job in state.jobs.values()), default=0) + 1
     state.jobs[pid] = Job(number, process)
     state.background = str(pid)
-    if shell.ctx.tty or shell.ctx.send_prompt is not None:
+    if state.is_interactive and (shell.ctx.tty or shell.ctx.send_prompt is not None):
         shell.ctx.err(f"[{number}] {pid}\n")
     # The job begins before the next command, as it mostly does on a machine.
     await asyncio.sleep(0)

@@ -99,6 +99,10 @@ class State:
     aliases: dict[str, str] = field(default_factory=dict)
     # False in a bash that is not interactive, until ``shopt -s expand_aliases``.
     expands_aliases: bool = True
+    # Whether ``set -e`` applies inside ``$(…)``; in bash, only after ``shopt -s inherit_errexit``.
+    inherits_errexit: bool = True
+    # Whether the shell reads its commands from a terminal; a script that runs in one does not.
+    is_interactive: bool = False
     history: History = field(default_factory=History)
 
     def active_aliases(self) -> Mapping[str, str]:

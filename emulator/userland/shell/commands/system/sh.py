@@ -76,7 +76,7 @@ async def shell(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"{argv[0]}: {error}\n")
         return EXIT_SYNTAX
     if _is_interactive(ctx):
-        shell_.state.expands_aliases = True
+        shell_.state.is_interactive = shell_.state.expands_aliases = True
         shell_.state.aliases.update(ctx.console.aliases if ctx.console else {})
     this = asyncio.current_task()
     process = shell_.register(this) if this else None
