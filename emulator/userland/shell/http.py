@@ -63,6 +63,8 @@ class Url(NamedTuple):
     port: int
     target: str
     userinfo: str | None = None
+    # Whether ``authority`` includes the port even if it is the scheme's default.
+    keeps_port: bool = False
 
     @classmethod
     def parse(cls, text: str, to_target: Callable[[str], str] = _escaped_path) -> Url:
@@ -89,7 +91,7 @@ class Url(NamedTuple):
         """The value of the Host header: the port is omitted if it is the scheme's default."""
         usual = 443 if self.scheme == "https" else 80
         host = bracketed(self.host.partition("%")[0] if ":" in self.host else self.host)
-        return host if self.port == usual else f"{host}:{self.port}"
+        return host if self.port == usual and not self.keeps_port else f"{host}:{self.port}"
 
 
 class Exchange:

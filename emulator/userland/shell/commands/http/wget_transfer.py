@@ -7,6 +7,7 @@ import posixpath
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.http_head import WHITESPACE, head_lines, to_bytes
+from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
 from podwire.emulator.userland.shell.commands.http.credentials import basic_authorization
 from podwire.emulator.userland.shell.commands.http.targets import gnu_wget_target
@@ -49,7 +50,8 @@ def parse_url(ctx: ShellContext, text: str) -> Url:
         raise FailureError(1, f"{text}: {NO_TLS}.")
     if url.scheme != "http":
         raise FailureError(1, f"{text}: Unsupported scheme ‘{url.scheme}’.")
-    return url
+    # BusyBox prints and sends the port as it was written.
+    return url._replace(keeps_port=ctx.style == "busybox" and split_url(text)[1].endswith(":80"))
 
 
 def proxy_for(ctx: ShellContext, options: Options, url: Url) -> Url | None:

@@ -144,7 +144,7 @@ async def _dial(
             is_late = isinstance(error, TimeoutError)
             text = "Connection timed out" if is_late else os_error_text(error)
         if ctx.style == "busybox" and "v" in flags:
-            ctx.err(f"nc: {address} ({address}):{port}: {text}\n")
+            ctx.err(f"nc: {host} ({join_host_port(address, port)}): {text}\n")
         elif ctx.style == "busybox":
             ctx.err(f"nc: {busybox_connect_error(address, text)}\n")
         elif "v" in flags or ("z" not in flags and address == addresses[-1]):
