@@ -56,6 +56,7 @@ IMAGE: Final = Image(
     names=(
         "nginx",
         "public.ecr.aws/docker/library/nginx",
+        "public.ecr.aws/nginx/nginx",
         *(
             f"{registry}/{name}"
             for registry in KUBERNETES_REGISTRIES
