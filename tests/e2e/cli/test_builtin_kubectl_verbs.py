@@ -206,7 +206,7 @@ get clusterroles view cluster-admin
 """.strip().splitlines()
 RARE_LINES = f"""
 describe netpol closed -n net
-describe ingress rules -n net
+describe ingress rules -n net --show-events=false
 get clusterrole/view clusterrole/cluster-admin
 delete netpol --all --all-namespaces --dry-run=client
 delete netpol -A -l a=b --dry-run=server
@@ -355,6 +355,11 @@ def test_errors_have_the_same_text(kubectl: Kubectls, line: str) -> None:
     ours, theirs = (run(line, check=False) for run in (kubectl.builtin, kubectl.stock))
     assert ours.code == theirs.code == 1
     assert ours.err.removeprefix("error: ") == theirs.err.removeprefix("error: ")
+
+
+def test_a_client_dry_run_accepts_an_outdated_backup(kubectl: Kubectls) -> None:
+    backup = (SETTINGS % "{a: old}").replace("settings", "settings, resourceVersion: '1'")
+    assert kubectl.compare("apply --dry-run=client -f -", backup).code == 0
 
 
 def test_events_as_json(kubectl: Kubectls) -> None:

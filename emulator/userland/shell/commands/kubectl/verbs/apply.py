@@ -106,6 +106,9 @@ async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> Objec
         text = WARNING if kube.release.is_current else OLD_WARNING
         kube.ctx.err(text.format(plural=resource.plural, name=name))
     wanted = applying.with_record(obj)
+    if kube.is_client_only:
+        # kubectl sends no patch in this mode, so the version in an old backup is no conflict.
+        wanted["metadata"].pop("resourceVersion", None)
     path = resource.path(live["metadata"].get("namespace", ""), name)
     return await send_applied(kube, path, before or {}, wanted, kube.write_params())
 

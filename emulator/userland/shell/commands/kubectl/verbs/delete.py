@@ -40,6 +40,9 @@ async def delete(kube: Session) -> int:
     options, is_client_only = _options(kube), kube.is_client_only
     if args.on("force") and _grace(kube) == 0 and kube.release.is_current:
         kube.ctx.err(FORCE_WARNING)
+    # A selected object may be gone by its turn, for example with its deleted owner.
+    is_selection = args.on("all") or bool(args.all("selector") or args.all("field-selector"))
+    ignores_missing = args.on("ignore-not-found", default=is_selection)
     deleted: list[tuple[str, str]] = []
     for kind, namespace, name in await _chosen(kube):
         path = kind.resource.path(namespace, name)
@@ -49,7 +52,7 @@ async def delete(kube: Session) -> int:
             else:
                 obj = await kube.request("DELETE", path, body=options)
         except ApiError as error:
-            if not (error.is_not_found and args.on("ignore-not-found")):
+            if not (error.is_not_found and ignores_missing):
                 kube.ctx.err(describe_api_error(error))
                 status = 1
             continue

@@ -47,7 +47,7 @@ _GROUPS: Final = ("", "apps", "extensions", "discovery.k8s.io", "networking.k8s.
 
 def is_built_in(obj: Object) -> bool:
     """Return False for a custom resource with a built-in kind's name, such as Calico's policy."""
-    return obj["apiVersion"].rpartition("/")[0] in _GROUPS
+    return str(obj.get("apiVersion", "")).rpartition("/")[0] in _GROUPS
 
 
 def describe(release: Release, obj: Object, related: Related) -> str:
