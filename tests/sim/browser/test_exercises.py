@@ -50,6 +50,7 @@ def test_calicos_policy_is_not_described_as_a_kubernetes_policy(page: Page) -> N
 
 
 def test_deleting_a_selection_ignores_objects_that_are_already_gone(page: Page) -> None:
-    page.run("kubectl create configmap twice; kubectl label configmap twice chosen=yes")
-    status, output = page.run("kubectl delete cm,cm -l chosen --all-namespaces")
-    assert (status, output.count('"twice" deleted')) == (0, 1)
+    """The garbage collector deletes the ReplicaSet before kubectl reaches it."""
+    page.run("kubectl create deployment owner --image=nginx; kubectl rollout status deploy/owner")
+    status, output = page.run("kubectl delete deploy,rs -l app=owner --all-namespaces")
+    assert (status, output.count(" deleted from ")) == (0, 1)
