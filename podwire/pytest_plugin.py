@@ -38,7 +38,8 @@ if TYPE_CHECKING:
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
     "of podwire.Cluster; seed=… sets the random seed, explore=… searches that many seeds, and "
-    "replay=… checks that the failure of a replay file is gone"
+    "replay=… checks that the failure of a replay file is gone; time_limit=… limits the seconds "
+    "of a run, and concurrency=… the number of concurrent runs in real time"
 )
 # The sections of pytest's summary, by the property of a test's report that has their lines.
 _SUMMARIES: Final = {
@@ -114,7 +115,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--podwire-replay",
         metavar="FILE",
         help="run the test that this file names with the file's seed and faults; if that passes, "
-        "try nearby runs",
+        "try nearby runs or, in real time, repeat it",
     )
     group.addoption(
         "--podwire-kubernetes",
@@ -285,6 +286,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
         _state(item).virtual = VirtualTest.of(item, settings)
     elif settings.is_repeated and isinstance(item, pytest.Function):
+        from podwire.emulator.base.real_time import require_real_time
+
+        require_real_time()  # the next module imports only on Linux
         from podwire.emulator.testing.plugin.real_search import RealTest, runs_once
 
         if not runs_once(item.config):
@@ -386,7 +390,8 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
     """Provide a new, running ``Cluster`` for one test, and remove it afterwards.
 
     ``@pytest.mark.podwire(...)`` configures it with the arguments of ``Cluster``, and also takes
-    ``seed``.  With ``time="virtual"``, the test must be ``async def``.
+    ``seed``.  With ``time="virtual"``, the test must be ``async def``.  With ``explore`` or
+    ``replay``, each run of the test has a new cluster.
     """
     settings, state = _settings_of(request.node), _state(request.node)
     state.has_own_cluster = True

@@ -130,6 +130,7 @@ class RealTest:
                 self._search(pool)
 
     def _search(self, pool: RealPool) -> None:
+        pool.clear_summary()
         mode = Mode(
             FIRST_LIMIT_S,
             later_limit_s,

@@ -22,7 +22,9 @@ A search (``explore=N``) runs a test many times:
 A replay file records the ``failure``.  ``reproduction`` repeats its run and, if that passes, tries
 ``core/neighbors``; ``verdicts`` words the result.
 
-Runs are cheap because they are forks of one started cluster:
+In real time, the same loop gets its runs and its shrinking from ``realtime``.
+
+In virtual time, runs are cheap because they are forks of one started cluster:
 
 - ``workers`` forks them, and ``snapshots`` gives each the cluster's files as they were.
 - ``shared_files`` restores other files, from the ``originals`` that it saves on ``file_events``.

@@ -43,6 +43,8 @@ TYPICAL_RUN_S: Final = 15
 # A schedule with so few faults is easy to read, and gets only a part of the time.
 FEW_FAULTS: Final = 2
 FEW_FAULTS_SHARE: Final = 0.5
+# A longer one gets this many runs in any case, so that a busy host does not prevent shrinking.
+MIN_RUNS: Final = 16
 
 
 class Budget(NamedTuple):
@@ -58,8 +60,11 @@ class Budget(NamedTuple):
 
     def allows(self, runs: int, elapsed_s: float, faults: int) -> bool:
         """Return whether another run may begin, if the best schedule has ``faults`` faults."""
-        share = FEW_FAULTS_SHARE if faults <= FEW_FAULTS else 1
-        return runs < self.runs and elapsed_s < self.seconds * share
+        if runs >= self.runs:
+            return False
+        if faults <= FEW_FAULTS:
+            return elapsed_s < self.seconds * FEW_FAULTS_SHARE
+        return elapsed_s < self.seconds or runs < MIN_RUNS
 
 
 class Trials:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 STARVED_REPEATS: Final = 3
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(eq=False)
 class _Job:
     """A run whose outcome a caller wants; it may take several attempts."""
 
@@ -110,13 +110,18 @@ class RealPool:
         ((_, outcome),) = self._in_order([job], lambda _: 0)
         return outcome
 
+    def clear_summary(self) -> None:
+        """Let ``peak`` and ``discarded`` describe only the runs that follow."""
+        self.peak, self.discarded = 0, []
+
     def restore_output(self) -> list[str]:
         """Return no paths: each run has its own files."""
         return []
 
     def close(self) -> None:
         """Cancel all runs, and wait until nothing is left of them."""
-        self._cancel_all()
+        for connection in self._attempts:
+            self._cancel(connection)
         while self._attempts:
             self._receive()
 
@@ -147,11 +152,23 @@ class RealPool:
                     else:
                         pending.append(job)
                 else:
+                    if waiting:
+                        self._make_room(waiting[0], pending)
                     self._receive()
         finally:
             for connection, attempt in self._attempts.items():
-                if any(attempt.job is job for job in pending):
+                if attempt.job in pending:
                     self._cancel(connection)
+
+    def _make_room(self, job: _Job, pending: list[_Job]) -> None:
+        """Cancel the later runs that keep a starved one from being repeated; they run again."""
+        if job.max_others is None:
+            return
+        later = [each for each in pending[pending.index(job) :] if each.is_running]
+        for connection, attempt in self._attempts.items():
+            if attempt.job is not None and attempt.job in later[job.max_others :]:
+                attempt.job.is_running = False
+                self._cancel(connection)
 
     def _limit(self) -> int:
         return self._concurrency or run_limit(self._usage, self._resources)
@@ -217,10 +234,6 @@ class RealPool:
             job.max_others = fewer_others(others)
             return
         job.outcome = outcome
-
-    def _cancel_all(self) -> None:
-        for connection in self._attempts:
-            self._cancel(connection)
 
     def _cancel(self, connection: Connection) -> None:
         """Let a reaper see EOF; it can still report that it has finished."""

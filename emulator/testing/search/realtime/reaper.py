@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.search.runs import Outcome, Run
 
+# A reaper that receives one of these cancels its run.
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # What the reaper sends to the runner.  Programs and servers rarely handle these signals.
 CANCEL: Final = signal.SIGRTMAX - 1
 EXPIRE: Final = signal.SIGRTMAX - 2
@@ -92,17 +94,21 @@ def start_reaper(
     The connection receives ``Phase.TESTING``, if the run gets that far, and ``Finished``.
     """
     ours, theirs = Pipe()
-    pid = _fork()
-    if pid == 0:
-        try:
-            os.setsid()
-            # A reaper notices pytest's death by EOF, so only pytest may keep these ends.
-            for connection in (ours, *others):
-                connection.close()
-            _report(theirs, run, execute)
-        finally:
-            os._exit(0)
-    theirs.close()
+    # A KeyboardInterrupt in the new process would make it continue as a second pytest.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    try:
+        if (pid := _fork()) == 0:
+            try:
+                os.setsid()
+                # A reaper notices pytest's death by EOF, so only pytest may keep these ends.
+                for connection in (ours, *others):
+                    connection.close()
+                _report(theirs, run, execute)
+            finally:
+                os._exit(0)
+    finally:
+        theirs.close()
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return pid, ours
 
 
@@ -129,8 +135,9 @@ class _Reaper:
         self._parent_pid = os.getppid()
         self._is_cancelled = False
         signal.set_wakeup_fd(-1)
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        for number in STOP_SIGNALS:
             signal.signal(number, self._cancel)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         calls.prctl(calls.PR_SET_CHILD_SUBREAPER, 1)
         self._meter, self._memory = Meter(), SharedMemory()
@@ -153,6 +160,7 @@ class _Reaper:
                 _become_runner(execute, self._run, Sandbox(folder, self._cluster_name, writer.send))
             writer.close()
             problem = self._watch(runner, reader)
+            self._memory.observe([runner, *process_tree.descendants()])
             output = remaining_output(folder)
         finally:
             survivors = self._clean_up(folder)
@@ -225,7 +233,6 @@ class _Reaper:
 
     def _clean_up(self, folder: Path) -> list[int]:
         """Remove all that the run has left; return the processes that cannot be killed."""
-        self._memory.observe(process_tree.descendants())
         survivors = process_tree.stop_descendants()
         self._memory.remove()
         cluster = ClusterDirectory(self._cluster_name)
