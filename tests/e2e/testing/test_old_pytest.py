@@ -71,6 +71,29 @@ async def test_virtual(node):
     assert node["kind"] == "Node"
 """
 
+# Without a cluster, which would only make the runs slow.
+SEARCH = """
+import pytest
+
+
+@pytest.fixture(scope="session")
+def once(tmp_path_factory):
+    (folder := tmp_path_factory.getbasetemp() / "once").mkdir()
+    yield folder
+    folder.rmdir()
+
+
+@pytest.fixture
+def podwire_cluster(once, tmp_path):
+    (tmp_path / "fresh").mkdir()
+
+
+@pytest.mark.podwire(explore=1, concurrency=4)
+def test_search(podwire_cluster, once):
+    print("output of", "a run")
+    assert not once.exists(), "on purpose"
+"""
+
 
 def run_pytest(directory: Path, *options: str) -> str:
     """Return the output of pytest, which must report failed tests."""
@@ -97,6 +120,15 @@ def test_the_fixtures_work_without_other_plugins(tmp_path: Path) -> None:
     assert "1 failed, 1 passed in" in out
     assert "on purpose" in out
     assert "- podwire: " in out
+
+
+def test_a_search_in_real_time_reports_a_failed_run(tmp_path: Path) -> None:
+    (tmp_path / "test_search.py").write_text(SEARCH)
+    out = run_pytest(tmp_path)
+    assert "1 failed in" in out
+    assert "E       AssertionError: on purpose" in out
+    assert "recurred in 4 of 4 replays" in out
+    assert out.count("output of a run") == 1
 
 
 def test_importing_podwire_before_pytest_causes_no_warning(tmp_path: Path) -> None:
