@@ -61,6 +61,7 @@ def summary_in(folder: Path) -> dict[str, Any]:
     return json.loads((folder / "out/summary.json").read_text())
 
 
+@pytest.mark.thorough
 def test_shards_do_all_runs_and_repeat_no_schedule(tmp_path: Path) -> None:
     schedules = []
     for number, runs in ((1, 4), (2, 3)):
@@ -142,7 +143,7 @@ ENDLESS = f"""{HEADER}
 """
 
 
-@pytest.mark.thorough("xdist")
+@pytest.mark.thorough
 @pytest.mark.parametrize("options", [(), (*XDIST, "-n2", "--podwire-spread")], ids=["one", "xdist"])
 def test_the_summary_is_written_after_ctrl_c(tmp_path: Path, options: tuple[str, ...]) -> None:
     (tmp_path / "test_it.py").write_text(textwrap.dedent(ENDLESS))
