@@ -51,6 +51,8 @@ MAX_MISSED_BYTES = 16 * 1024
 EXIT_CRASH = 1
 EXIT_KILLED = 128 + 9
 FROZEN = b"cannot exec in a paused container (podwire hang)\n"
+# As process 1, a command ignores a signal for which it has no handler.
+_WITHOUT_SIGNAL_HANDLER = ("cat", "sleep", "tail")
 
 
 class ContainerStartError(PodwireError):
@@ -149,6 +151,8 @@ class Container:
     # Records an Event about something that is not emulated.
     warn: Callable[[str], None] = lambda text: None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
+    # Ctrl-C for its program, if that is a command of the shell.
+    _interrupt: asyncio.Event = field(init=False, default_factory=asyncio.Event)
     stdout: Broadcast = field(init=False)
     stderr: Broadcast = field(init=False)
     # Where its clients write, and the end that its program reads.
@@ -208,6 +212,15 @@ class Container:
         if name in ("TERM", "INT", "QUIT"):
             self.stop.set()
         return True
+
+    def interrupt(self) -> None:
+        """Handle Ctrl-C of an attached client; without a terminal, it is no signal."""
+        if not self.spec.tty:
+            return
+        if self.program() is not None or base_name(self.argv[0]) in _WITHOUT_SIGNAL_HANDLER:
+            self.processes.signal_first("INT")
+        else:
+            self._interrupt.set()
 
     def _resolver(self, network: StackNetwork) -> Resolver:
         """Resolve names according to this container's files and libc."""
@@ -298,7 +311,7 @@ class Container:
                 CURRENT_OWNER.set(self._owner())
                 return await native(self._context())
             context = self.shell_context(
-                self.stdin, self.stdout, self.stderr, asyncio.Event(), tty=self.spec.tty
+                self.stdin, self.stdout, self.stderr, self._interrupt, tty=self.spec.tty
             )
             context.is_first = True
             return await self._run_shell(context)

@@ -352,12 +352,15 @@ class KubeletServer:
                     ),
                     group.create_task(_copy(container.stderr, stderr), name="attach.stderr"),
                 ]
-                feeder = None
+                inputs = []
                 if reader is not None and container.input is not None:
-                    feeder = group.create_task(_feed(reader, container), name="attach.stdin")
+                    inputs.append(group.create_task(_feed(reader, container), name="attach.stdin"))
+                if tty and window is None:
+                    keys = _pass_interrupts(interrupt, container)
+                    inputs.append(group.create_task(keys, name="attach.interrupts"))
                 await asyncio.wait(copies)
-                if feeder is not None:
-                    feeder.cancel()
+                for task in inputs:
+                    task.cancel()
             return 0
 
         return await serve_streams(request, session, failure=failure, window=window)
@@ -387,6 +390,12 @@ async def _feed(reader: asyncio.StreamReader, container: Container) -> None:
     finally:
         if container.spec.stdin_once:
             container.input.close_write()
+
+
+async def _pass_interrupts(interrupt: asyncio.Event, container: Container) -> None:
+    while await interrupt.wait():
+        interrupt.clear()
+        container.interrupt()
 
 
 def _on(query: Mapping[str, str], name: str) -> bool:

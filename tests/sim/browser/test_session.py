@@ -162,6 +162,16 @@ def test_ctrl_c_reaches_the_shell_of_a_pod(playground: Page, command: str) -> No
     playground.type("exit\r")
 
 
+def test_ctrl_c_reaches_the_main_process_of_an_attached_pod(playground: Page) -> None:
+    run = "kubectl run -it --rm --image=busybox --restart=Never"
+    playground.type(f"{run} shell -- sh\r", "/ # $")
+    playground.type("echo $((6 * 7)); sleep 1000\r", "42")
+    playground.type("\x03", "/ # $")
+    playground.type("exit\r")
+    playground.type(f"{run} load -- sh -c 'while sleep 0.1; do echo $((7 * 7)); done'\r", "49")
+    assert "deleted" in playground.type("\x03")
+
+
 def test_second_ctrl_c_leaves_a_pod_that_does_not_respond(playground: Page) -> None:
     playground.type("kubectl exec -it web -- sh\r", "# $")
     assert playground.fetch(ACTIONS, {"verb": "hang", "targets": ["controlplane"]})[0] == 200
