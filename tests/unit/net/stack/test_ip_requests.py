@@ -60,7 +60,7 @@ def test_a_moved_veth_takes_a_free_index_and_loses_its_addresses(kernel: Kernel)
     assert root.link("a").link_netnsid == 0
 
 
-def test_a_namespace_gets_the_lowest_free_number_whoever_lists_devices(kernel: Kernel) -> None:
+def test_a_namespace_gets_the_lowest_free_number_before_any_listing(kernel: Kernel) -> None:
     def add(name: str) -> None:
         kernel.root.link_add(name, "veth", peer="eth0", peer_ns=kernel.netns_add(name))
 
