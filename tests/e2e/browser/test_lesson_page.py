@@ -320,6 +320,20 @@ async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Ser
     assert page.errors == []
 
 
+async def test_a_tab_warns_when_another_replaces_its_session(page: Page, server: Server) -> None:
+    server.replaced["worker.js"] = """onmessage = ({ data }) => {
+      if (data.type !== "start") return;
+      postMessage({ type: "ready" });
+      postMessage({ type: "log", log: { inputs: [{ type: "check" }] } });
+    };"""
+    await page.go(f"{server.url}#overlay")
+    key = await page.until("Object.keys(localStorage).find((key) => key.endsWith('overlay'))")
+    # A frame has the same storage, and its changes reach the page like those of another tab.
+    store = f"frames[0].localStorage.setItem({json.dumps(key)}, JSON.stringify({{ inputs: [] }}))"
+    await page.until(f"{MAP}.body?.childElementCount && !{store}")
+    await page.shows("Another tab has this lesson too")
+
+
 async def test_the_keyboard_can_leave_the_terminal(page: Page, server: Server) -> None:
     server.replaced["worker.js"] = SOLVING_WORKER % "''"
     await page.go(f"{server.url}#overlay")

@@ -14,6 +14,10 @@ export class Recording {
   log;
   // Whether the browser lacks some of the log's inputs.
   isUnsaved = false;
+  // Whether it lacks them because another tab has stored a different session.
+  isOverwritten = false;
+  // After another tab has stored its log, only a new input here replaces that.
+  #yieldsToOtherTab = false;
   #name;
   #saved;
   #beforeRestart;
@@ -55,7 +59,19 @@ export class Recording {
     this.save();
   }
 
+  /** Handles a `storage` event; returns true if this log has just been overwritten. */
+  noticeOtherTab(event) {
+    const theirs = this.#saved.inputsOf(event);
+    if (!theirs) return false;
+    const ours = this.log?.inputs ?? [];
+    const wasOverwritten = this.isOverwritten;
+    this.isOverwritten = JSON.stringify(theirs.slice(0, ours.length)) !== JSON.stringify(ours);
+    this.#yieldsToOtherTab = true;
+    return this.isOverwritten && !wasOverwritten;
+  }
+
   add(input) {
+    this.isOverwritten = this.#yieldsToOtherTab = false;
     this.log.inputs.push(input);
     this.log.end = { at: input.at, output: "0:0" };
     this.save();
@@ -70,7 +86,8 @@ export class Recording {
     if (!this.log) return;
     // A cluster without inputs starts faster than it replays.
     const isEmpty = this.log.inputs?.length === 0;
-    this.isUnsaved = !this.#saved.write(isEmpty ? null : this.log) && !isEmpty;
+    const isWritten = this.#saved.write(isEmpty ? null : this.log, this.#yieldsToOtherTab);
+    this.isUnsaved = !isWritten && !isEmpty;
     this.#savedAt = performance.now();
   }
 

@@ -53,8 +53,19 @@ export class SavedLog {
   }
 
   /** Replaces the log, or removes it for null; returns whether that has worked. */
-  write(log) {
+  write(log, onlyForTab = false) {
     const text = log && JSON.stringify(log);
-    return this.#storages.map((each) => write(each, this.#key, text)).every(Boolean);
+    const storages = onlyForTab ? ["sessionStorage"] : this.#storages;
+    return storages.map((each) => write(each, this.#key, text)).every(Boolean);
+  }
+
+  /** Returns the inputs that another tab has stored in place of this log, or else undefined. */
+  inputsOf({ key, newValue }) {
+    if (key !== this.#key) return undefined;
+    try {
+      return JSON.parse(newValue)?.inputs ?? [];
+    } catch {
+      return [];
+    }
   }
 }

@@ -10,6 +10,8 @@ export class Terminals {
   /** @type {Map<number, {view: ReturnType<typeof terminalView>, tab: HTMLElement}>} */
   #open = new Map();
   #current = 0;
+  // The terminal to show when it opens: a new one, or after a replay the one that was used last.
+  wanted = 0;
   #send;
   #add = this.#button("new-terminal", "+", "New terminal", () => this.#requestNew());
   #close = this.#button("close-terminal", "×", "Close this terminal", () =>
@@ -39,7 +41,7 @@ export class Terminals {
     const tab = this.#button(`terminal-${name}`, name, `Terminal ${name}`, () => this.#show(number));
     this.#open.set(number, { view, tab });
     this.element.append(view.element);
-    this.#show(number);
+    this.#show(number === this.wanted ? number : this.#current);
   }
 
   closed(number) {
@@ -66,6 +68,7 @@ export class Terminals {
   #requestNew() {
     let terminal = 1;
     while (this.#open.has(terminal)) terminal++;
+    this.wanted = terminal;
     this.#send("open", { terminal });
   }
 

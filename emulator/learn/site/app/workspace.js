@@ -29,6 +29,8 @@ export class Workspace {
     failed: ({ text }) => this.#showFailure(text),
     log: ({ log, canUndo }) => {
       this.#recording.replace(log);
+      const typed = log.inputs.filter(({ type }) => ["command", "line", "open"].includes(type));
+      this.#terminals.wanted = typed.at(-1)?.terminal ?? 0;
       this.#logChanged(canUndo);
     },
     recorded: ({ input, canUndo }) => {
@@ -94,8 +96,14 @@ export class Workspace {
     );
     document.addEventListener("visibilitychange", () => this.#recording?.save());
     addEventListener("pagehide", () => this.#recording?.save());
+    addEventListener("storage", (event) => {
+      if (!this.#recording?.noticeOtherTab(event)) return;
+      const advice = "Use “Save file” to keep this one, or enter a command to make it the last.";
+      this.#notify("bad", `Another tab has this lesson too, and only the last is kept. ${advice}`);
+    });
     addEventListener("beforeunload", (event) => {
-      if (this.#recording?.isUnsaved || this.#isLogFull) event.preventDefault();
+      const { isUnsaved, isOverwritten } = this.#recording ?? {};
+      if (isUnsaved || isOverwritten || this.#isLogFull) event.preventDefault();
     });
   }
 
