@@ -154,6 +154,8 @@ def _parse(argv: Sequence[str]) -> tuple[Any, Namespace]:
     if name not in AVAILABLE and overview.summary(name):
         instead = _INSTEAD.get(name, "'podwire help' lists the subcommands that are")
         raise UsageError(f"{name} is not available in the browser; {instead}")
+    if name in ("dashboard", "graph", "map", "topology"):
+        raise UsageError(f"there is no subcommand {name}; {_INSTEAD['ui']}")
     module, args = main.parse([*argv])
     if getattr(args, "name", None) not in (None, text.DEFAULT_CLUSTER, DEFAULT_CLUSTER):
         raise UsageError(f"--name: this page has only one cluster, not {args.name!r}; omit it")

@@ -30,6 +30,7 @@ from podwire.emulator.learn.attempt import Attempt
 from podwire.emulator.learn.exercise import Exercise
 from podwire.emulator.net.sim.world import EPOCH_S, World
 from podwire.emulator.testing.backends.virtual import Simulated
+from podwire.emulator.testing.watches import until_served
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
@@ -164,6 +165,8 @@ class Run:
         if lesson:
             self._attempt = Attempt(Exercise(lesson, machines, api, self._names))
             await self._attempt.prepare(report)
+        else:
+            await until_served(api, machines, "kube-system", "kube-dns")
         self.map = MapRequests(machines, api, lambda: EPOCH_S + self._pacer.present_s)
 
     def _begin(self) -> None:

@@ -300,7 +300,7 @@ def _replay(args: argparse.Namespace) -> NoReturn:
         raise UsageError("--name does not apply to replay, which needs no cluster; omit it")
     if not args.lessons:
         raise UsageError("replay needs a file: podwire learn replay SESSION [LESSON_FILE ...]")
-    # A learner's commands run there, and jq can print the environment.
+    # A learner's commands run there, and need none of the teacher's secrets.
     variables = {
         name: value
         for name, value in os.environ.items()

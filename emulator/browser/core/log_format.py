@@ -81,10 +81,9 @@ def parse_log(data: bytes) -> InputLog:
     """Return the log in a file, which may also contain a link; raises UsageError."""
     if len(data) > MAX_BYTES:
         raise UsageError(f"not a saved session: it has more than {MAX_BYTES} bytes")
-    if link := re.fullmatch(
-        rb"\s*https?://\S*" + re.escape(LINK_MARK.encode()) + rb"(\S*)\s*", data
-    ):
-        data = _inflate(link[1])
+    if re.match(rb"\s*https?://", data):
+        # A mail program may have wrapped the link.
+        data = _inflate(b"".join(data.split()).partition(LINK_MARK.encode())[2])
     try:
         document = json.loads(data)
     except (ValueError, RecursionError) as error:

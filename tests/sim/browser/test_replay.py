@@ -118,8 +118,9 @@ def test_unused_page_pauses_its_cluster(page: Page, monkeypatch: pytest.MonkeyPa
     assert page.of("clock")[-1]["seconds"] < 9
 
 
-def test_advice_and_ssh_suit_a_visitor(page: Page) -> None:
+def test_playground_has_dns_and_ssh_and_advice_for_a_visitor(page: Page) -> None:
     page.start(network=networks.DEFAULT)
+    assert page.run("dig +tries=1 @10.3.0.10 kubernetes.default.svc.cluster.local")[0] == 0
     assert "\nnode-1\n" in page.run("ssh node-1 hostname")[1]
     page.run("kubectl run app --image=example.org/app; sleep 2")
     described = page.run("kubectl describe pod app")[1]

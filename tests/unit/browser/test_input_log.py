@@ -77,6 +77,7 @@ def test_version_1_is_read_and_written() -> None:
     assert log_to_json(LOG) == VERSION_1
     for saved in (data, b"\xef\xbb\xbf" + data, data.decode().encode("utf-16"), link_to(data)):
         assert parse_log(saved) == LOG
+    assert parse_log(link_to(data).replace(b"ses", b"s\r\n es")) == LOG
 
 
 @pytest.mark.parametrize(
