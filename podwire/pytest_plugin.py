@@ -101,7 +101,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--podwire-explore",
         metavar="N",
         type=int,
-        help="try N seeds in each test whose marker has explore=, instead of the marker's number",
+        help="make N runs of each test whose marker has explore=, instead of the marker's number",
     )
     _add_long_search_options(parser, group)
     group.addoption(

@@ -53,7 +53,7 @@ _GROUPS: Final = {
     "Inspect and diagnose": {
         "status": "show the components of a cluster and its active faults",
         "ui": "open the dashboard and its live map of the network in a browser",
-        "trace": "send one probe packet and show every hop it takes",
+        "trace": "show the path of a connection, and why it fails",
         "diagnose": "list the problems of a cluster's network, the most likely root cause first",
         "changes": "list what users and their programs have changed, and how to undo it",
         "logs": "print the logs of a cluster's components",
