@@ -35,8 +35,8 @@ LIMIT_MARGIN_S: Final = 120
 # The repetitions of a failed run without its faults.
 CONTROL_RUNS: Final = 4
 SHARED_STATE: Final = (
-    "The test is flaky, or its runs share something, such as a port of the host or data outside "
-    "tmp_path."
+    "The test depends on its seed or on timing, or its runs share something, such as a port of the "
+    "host or data outside tmp_path."
 )
 
 
