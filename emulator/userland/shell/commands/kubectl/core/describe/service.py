@@ -71,7 +71,9 @@ def _port(lines: Lines, port: Object, related: Related) -> None:
     if port.get("nodePort"):
         lines.add(f"NodePort:\t{name}\t{port['nodePort']}/{protocol}")
     text = ready_endpoints(related.endpoints, port.get("name") or "")
-    lines.field("Endpoints", text if lines.release.is_current else or_none(text))
+    # A current kubectl leaves the field blank if there are EndpointSlices without a ready address.
+    may_be_blank = lines.release.is_current and related.endpoints
+    lines.field("Endpoints", text if may_be_blank else or_none(text))
 
 
 def ready_endpoints(endpoints: Iterable[Object], port_name: str) -> str:
