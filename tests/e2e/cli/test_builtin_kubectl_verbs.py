@@ -496,3 +496,12 @@ def test_cp_fails_if_nothing_was_copied(kubectl: Kubectls, tmp_path: Path) -> No
     forbidden = kubectl.builtin(f"cp web:etc/hosts file {ROBOT}", check=False)
     assert 'resource "pods/exec"' in forbidden.err
     assert not (tmp_path / "file").exists()
+
+
+@pytest.mark.parametrize("verb", ["get", "get -o name", "describe"])
+def test_a_manifest_is_read_from_its_own_namespace(kubectl: Kubectls, verb: str) -> None:
+    service = "{apiVersion: v1, kind: Service, metadata: {name: %s}}"
+    names = ("idle, namespace: net", "kubernetes")
+    manifest = "".join(f"---\n{service % name}\n" for name in names)
+    done = kubectl.compare(f"{verb} -f -", manifest)
+    assert (done.code, "idle" in done.out, "kubernetes" in done.out) == (0, True, True)

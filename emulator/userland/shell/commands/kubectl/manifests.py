@@ -74,7 +74,7 @@ def _set_namespace(kube: Session, obj: Object) -> None:
             f'the namespace from the provided object "{own}" does not match the namespace '
             f"\"{requested}\". You must pass '--namespace={own}' to perform this operation."
         )
-    metadata["namespace"] = str(own or requested or kube.namespace)
+    metadata["namespace"] = str(own or requested or kube.config.namespace)
 
 
 async def _contents(kube: Session, name: str) -> AsyncIterator[tuple[str, bytes]]:

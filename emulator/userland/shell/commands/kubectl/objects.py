@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 
 if TYPE_CHECKING:
@@ -16,14 +15,25 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 
-async def selections_of(kube: Session, if_missing: str) -> list[Selection]:
-    """Return the kinds and names in files or operands; ``if_missing`` is the error for neither."""
+class Target(NamedTuple):
+    """Objects of one kind in one namespace; without ``names`` all of them."""
+
+    kind: Kind
+    namespace: str
+    names: tuple[str, ...]
+
+
+async def targets_of(kube: Session, if_missing: str) -> list[Target]:
+    """Return what the files or operands name; ``if_missing`` is the error for neither."""
     if kube.args.options.get("filename"):
-        found = await read_objects(kube)
-        return [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in found]
+        return [
+            Target(kind, obj["metadata"].get("namespace", ""), (obj["metadata"]["name"],))
+            for kind, obj, _ in await read_objects(kube)
+        ]
     if not kube.args.words:
         raise UsageError(if_missing)
-    return await kube.select(kube.args.words)
+    selections = await kube.select(kube.args.words)
+    return [Target(kind, kube.namespace, names) for kind, names in selections]
 
 
 async def read_selected(

@@ -12,7 +12,7 @@ from podwire.emulator.kube.client.responses import watch_event
 from podwire.emulator.userland.shell.commands.kubectl.core import output, tables
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
-from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
+from podwire.emulator.userland.shell.commands.kubectl.objects import targets_of
 from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind, Selection
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.objects import Target
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 
@@ -37,7 +38,7 @@ async def get(kube: Session) -> int:
     args = kube.args
     if "raw" in args.options:
         return await _print_raw(kube)
-    selections = await selections_of(
+    targets = await targets_of(
         kube,
         "You must specify the type of resource to get. "
         'Use "kubectl api-resources" for a complete list of supported resources.',
@@ -45,8 +46,8 @@ async def get(kube: Session) -> int:
     if args.on("export") and kube.release.is_current:
         raise UsageError("unknown flag: --export")
     if output_format(kube) in output.TABLES:
-        return await _Tables(kube, selections).run()
-    return await _print_objects(kube, selections)
+        return await _Tables(kube, targets).run()
+    return await _print_objects(kube, targets)
 
 
 async def _print_raw(kube: Session) -> int:
@@ -100,66 +101,66 @@ def _report(kube: Session, error: ApiError) -> int:
     return 1
 
 
-async def _print_objects(kube: Session, selections: list[Selection]) -> int:
+async def _print_objects(kube: Session, targets: list[Target]) -> int:
     found: list[tuple[Kind, Object]] = []
     status = 0
-    for kind, names in selections:
+    for kind, namespace, names in targets:
         resource = kind.resource
         for name in names:
             try:
-                obj = await kube.request("GET", resource.path(kube.namespace, name))
+                obj = await kube.request("GET", resource.path(namespace, name))
             except ApiError as error:
                 status |= _report(kube, error)
                 continue
             found.append((kind, obj))
         if not names:
-            listed = await kube.request(
-                "GET", resource.path(kube.namespace), params=_selectors(kube)
-            )
+            listed = await kube.request("GET", resource.path(namespace), params=_selectors(kube))
             for item in sorted_by(listed.get("items") or [], kube.args.text("sort-by")):
                 whole = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
                 found.append((kind, whole))
     if kube.args.on("export"):
         found = [(kind, exported(obj)) for kind, obj in found]
-    is_list = len(selections) != 1 or len(selections[0].names) != 1
+    is_list = len(targets) != 1 or len(targets[0].names) != 1
     if found or (is_list and not kube.args.on("ignore-not-found")):
         print_objects(kube, found, is_list=is_list)
     return status
 
 
-def _merged(selections: list[Selection]) -> list[Selection]:
-    """Join consecutive names of one kind, as in ``pod/a pod/b``, because they share a table."""
-    merged: list[Selection] = []
-    for each in selections:
-        if merged and merged[-1].kind == each.kind and merged[-1].names and each.names:
-            merged[-1] = each._replace(names=(*merged[-1].names, *each.names))
+def _by_table(targets: list[Target]) -> list[list[Target]]:
+    """Group consecutive names of one kind, as in ``pod/a pod/b``, because they share a table."""
+    groups: list[list[Target]] = []
+    for each in targets:
+        if groups and groups[-1][0].kind == each.kind and groups[-1][0].names and each.names:
+            groups[-1].append(each)
         else:
-            merged.append(each)
-    return merged
+            groups.append([each])
+    return groups
 
 
 class _Tables:
     """Prints one table for each kind."""
 
-    def __init__(self, kube: Session, selections: list[Selection]) -> None:
+    def __init__(self, kube: Session, targets: list[Target]) -> None:
         self._kube = kube
-        self._selections = selections
+        self._targets = targets
         self._printed = False
 
     async def run(self) -> int:
         kube, status = self._kube, 0
         watches = kube.args.on("watch") or kube.args.on("watch-only")
-        if watches and len(self._selections) != 1:
+        if watches and len(self._targets) != 1:
             raise UsageError("you may only specify a single resource type")
-        kinds = {selection.kind for selection in self._selections}
-        for selection in _merged(self._selections):
-            table = self._table(selection.kind, with_kind=len(kinds) > 1)
+        kinds = {target.kind for target in self._targets}
+        for group in _by_table(self._targets):
+            target = group[0]
+            table = self._table(target.kind, with_kind=len(kinds) > 1)
             document: Object = {}
-            if selection.names:
+            if target.names:
                 rows: list[Object] = []
-                for name in selection.names:
+                named = [(each, name) for each in group for name in each.names]
+                for each, name in named:
                     try:
-                        document = await self._read(selection.kind, name)
+                        document = await self._read(each, name)
                     except ApiError as error:
                         status |= _report(kube, error)
                         continue
@@ -167,19 +168,19 @@ class _Tables:
                 if rows:
                     self._print(table, {**document, "rows": rows})
             else:
-                document = await self._read(selection.kind)
+                document = await self._read(target)
                 if document.get("rows") and not kube.args.on("watch-only"):
                     self._print(table, document)
             if watches and not status:
                 version = (document.get("metadata") or {}).get("resourceVersion", "")
-                await self._watch(selection, table, version)
+                await self._watch(target, table, version)
         if not self._printed and not status and not kube.args.on("ignore-not-found"):
             self._report_nothing_found()
         return status
 
     def _report_nothing_found(self) -> None:
         kube = self._kube
-        namespaced = any(selection.kind.resource.namespaced for selection in self._selections)
+        namespaced = any(target.kind.resource.namespaced for target in self._targets)
         if kube.release.is_current and namespaced and kube.namespace:
             kube.ctx.err(f"No resources found in {kube.namespace} namespace.\n")
         else:
@@ -207,10 +208,10 @@ class _Tables:
         self._printed = True
         self._kube.ctx.out(table.print(document))
 
-    async def _read(self, kind: Kind, name: str = "") -> Object:
+    async def _read(self, target: Target, name: str = "") -> Object:
         """The Table of one object or of all that are selected."""
-        kube = self._kube
-        path = kind.resource.path(kube.namespace, name)
+        kube, kind = self._kube, target.kind
+        path = kind.resource.path(target.namespace, name)
         args = kube.args
         params = {} if name else _selectors(kube)
         if not tables.has_old_table(kube.release, kind.resource.kind):
@@ -234,14 +235,14 @@ class _Tables:
             return document
         return tables.with_short_ages(document, self._kube.ctx.clock.time())
 
-    async def _watch(self, selection: Selection, table: tables.TablePrinter, version: str) -> None:
+    async def _watch(self, target: Target, table: tables.TablePrinter, version: str) -> None:
         """Print each change until Ctrl-C or the end of the watch."""
-        kube, kind = self._kube, selection.kind
+        kube, kind = self._kube, target.kind
         is_old = tables.has_old_table(kube.release, kind.resource.kind)
         params = _selectors(kube) | {"watch": "true", "resourceVersion": version}
-        if selection.names:
-            params["fieldSelector"] = f"metadata.name={selection.names[0]}"
-        path = kind.resource.path(kube.namespace)
+        if target.names:
+            params["fieldSelector"] = f"metadata.name={target.names[0]}"
+        path = kind.resource.path(target.namespace)
         headers = {"Accept": "application/json" if is_old else tables.TABLE}
         await kube.ctx.stdout.drain()
         async with kube.client.stream(path, params=params, headers=headers) as content:

@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import
 )
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
-from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
+from podwire.emulator.userland.shell.commands.kubectl.objects import targets_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
     SELECTOR,
@@ -43,19 +43,19 @@ LEASE_NAMESPACE: Final = "kube-node-lease"
 async def run(kube: Session) -> int:
     """Describe each object, with what belongs to it."""
     args, status = kube.args, 0
-    selections = await selections_of(kube, "You must specify the type of resource to describe.")
+    targets = await targets_of(kube, "You must specify the type of resource to describe.")
     found: list[tuple[Kind, Object]] = []
-    for kind, names in selections:
+    for kind, namespace, names in targets:
         for name in names:
             try:
-                obj = await kube.request("GET", kind.resource.path(kube.namespace, name))
+                obj = await kube.request("GET", kind.resource.path(namespace, name))
                 found.append((kind, obj))
             except ApiError as error:
                 kube.ctx.err(describe_api_error(error))
                 status = 1
         if not names:
             selector = ",".join(args.all("selector"))
-            listed = await kube.list_objects(kind.resource, kube.namespace, labels=selector)
+            listed = await kube.list_objects(kind.resource, namespace, labels=selector)
             found += [(kind, obj) for obj in listed]
     # Today events are only shown with a single object.
     with_events = args.on("show-events", default=len(found) == 1 or not kube.release.is_current)
