@@ -505,3 +505,23 @@ def test_a_manifest_is_read_from_its_own_namespace(kubectl: Kubectls, verb: str)
     manifest = "".join(f"---\n{service % name}\n" for name in names)
     done = kubectl.compare(f"{verb} -f -", manifest)
     assert (done.code, "idle" in done.out, "kubernetes" in done.out) == (0, True, True)
+
+
+def test_apply_with_force_recreates_only_what_it_cannot_patch(kubectl: Kubectls) -> None:
+    manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, immutable: true, data: %s}"
+    results = []
+    for name, run in (("forced-a", kubectl.builtin), ("forced-b", kubectl.stock)):
+        # Created, unchanged, recreated, and restored because the new key is invalid.
+        steps = [
+            run("apply --force -f - -o json", manifest % (name, data), check=False)
+            for data in ("{a: x}", "{a: x}", "{a: z}", "{'!': z}")
+        ]
+        created, same, recreated = (json.loads(step.out)["metadata"]["uid"] for step in steps[:3])
+        data = json.loads(run(f"get configmap {name} -o json").out)["data"]
+        results.append((created == same, same == recreated, steps[3].code, data))
+    assert results == [(True, False, 1, {"a": "z"})] * 2
+
+
+@pytest.mark.parametrize("flag", _thorough("--server-side", "--dry-run=server"))
+def test_apply_with_force_rejects_the_same_flags(kubectl: Kubectls, flag: str) -> None:
+    assert kubectl.compare(f"apply --force {flag} -f -", SETTINGS % "{}").code == 1

@@ -47,6 +47,8 @@ def unused_flags(verb: str, args: Arguments, *, is_current: bool) -> list[str]:
     match verb:
         case "api-resources" if output != "name":
             unused.append("output")
+        case "apply" if not args.on("force"):
+            unused += ["grace-period", "timeout"]
         case "delete" if output != "name":
             unused.append("output")
         case "expose" if args.text("type") != "LoadBalancer":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -12,6 +13,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core import applying
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.printing import output_format, print_objects
+from podwire.emulator.userland.shell.commands.kubectl.verbs.delete import until_gone
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
     SWITCH,
@@ -50,14 +52,8 @@ async def apply(kube: Session) -> int:
     """Create the objects of files, or update them to match the files."""
     if not kube.args.options.get("filename"):
         raise UsageError("must specify one of -f and -k")
+    _check_flags(kube)
     is_server_side = kube.args.on("server-side")
-    if kube.args.on("force-conflicts") and not is_server_side:
-        raise UsageError("--force-conflicts only works with --server-side")
-    if is_server_side and kube.is_client_only:
-        raise UsageError(
-            "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server "
-            "instead?)"
-        )
     # Several objects are printed as one List.
     collects = output_format(kube) not in ("", "name")
     status, applied = 0, []
@@ -91,6 +87,23 @@ async def apply(kube: Session) -> int:
     return status
 
 
+def _check_flags(kube: Session) -> None:
+    """Raise UsageError for flags that exclude each other."""
+    args = kube.args
+    is_server_side = args.on("server-side")
+    if args.on("force-conflicts") and not is_server_side:
+        raise UsageError("--force-conflicts only works with --server-side")
+    if is_server_side and kube.is_client_only:
+        raise UsageError(
+            "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server "
+            "instead?)"
+        )
+    if args.on("force") and is_server_side:
+        raise UsageError("--force cannot be used with --server-side")
+    if args.on("force") and args.text("dry-run") == "server":
+        raise UsageError("--dry-run=server cannot be used with --force")
+
+
 async def _apply_on_server(kube: Session, kind: Kind, obj: Object) -> Object:
     force = "true" if kube.args.on("force-conflicts") else "false"
     params = {"fieldManager": "kubectl", "force": force, **kube.write_params()}
@@ -110,7 +123,37 @@ async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> Objec
         # kubectl sends no patch in this mode, so the version in an old backup is no conflict.
         wanted["metadata"].pop("resourceVersion", None)
     path = resource.path(live["metadata"].get("namespace", ""), name)
-    return await send_applied(kube, path, before or {}, wanted, kube.write_params())
+    try:
+        return await send_applied(kube, path, before or {}, wanted, kube.write_params())
+    except ApiError as error:
+        if not kube.args.on("force") or error.reason not in ("Conflict", "Invalid"):
+            raise
+    return wanted if kube.is_client_only else await _recreate(kube, kind, wanted, live)
+
+
+async def _recreate(kube: Session, kind: Kind, wanted: Object, live: Object) -> Object:
+    """Delete an object and create its new version; restore the old one if that is rejected."""
+    path = kind.path_of(live)
+    options: Object = {"propagationPolicy": "Background"}
+    if (grace_s := kube.args.number("grace-period", -1)) >= 0:
+        options["gracePeriodSeconds"] = grace_s
+    limit_s = kube.args.duration_s("timeout", 0)
+    await kube.request("DELETE", path, body=options)
+    try:
+        async with asyncio.timeout(limit_s or None):
+            await until_gone(kube, path, live["metadata"]["uid"])
+    except TimeoutError:
+        raise UsageError(f"timed out waiting for the deletion of {path}") from None
+    try:
+        return await create_object(kube, kind, _without_version(wanted))
+    except ApiError:
+        await create_object(kube, kind, _without_version(live))
+        raise
+
+
+def _without_version(obj: Object) -> Object:
+    metadata = {key: value for key, value in obj["metadata"].items() if key != "resourceVersion"}
+    return {**obj, "metadata": metadata}
 
 
 VERB: Final = Verb(
@@ -120,6 +163,9 @@ VERB: Final = Verb(
         **WRITING,
         "server-side": SWITCH,
         "force-conflicts": SWITCH,
+        "force": SWITCH,
+        "grace-period": Option(),
+        "timeout": Option(),
         "validate": Option(alone="true"),
         "record": SWITCH,
     },
