@@ -99,7 +99,7 @@ def _write_kubeconfig(host: NodeHost) -> None:
 class _Host:
     """The terminal as kubectl's ``Host``."""
 
-    limits = ""
+    limits = kubectl.LIMITS
 
     def __init__(self, terminal: Terminal) -> None:
         self._terminal = terminal

@@ -54,3 +54,9 @@ def test_deleting_a_selection_ignores_objects_that_are_already_gone(page: Page) 
     page.run("kubectl create deployment owner --image=nginx; kubectl rollout status deploy/owner")
     status, output = page.run("kubectl delete deploy,rs -l app=owner --all-namespaces")
     assert (status, output.count(" deleted from ")) == (0, 1)
+
+
+def test_an_unknown_flag_is_not_blamed_on_the_real_kubectl(page: Page) -> None:
+    status, output = page.run("kubectl apply -k .")
+    assert status == 1
+    assert "built-in kubectl has only the common commands and flags" in output
