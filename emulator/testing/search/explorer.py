@@ -176,7 +176,8 @@ class _Search:
                     return Result(f"{run_name} failed with {faults}.", run, outcome)
                 if time.monotonic() > reported_at + PROGRESS_EVERY_S:
                     reported_at = time.monotonic()
-                    self._progress(f"{number}{of_all} runs passed.")
+                    runs_text = f"{number}{of_all} runs" if of_all else counted(number, "run")
+                    self._progress(f"{runs_text} passed.")
                 if self._mode.is_guided:
                     choice = run.choice._replace(guidance=None)
                     lessons.append(_Lesson(choice, outcome.injected, outcome.reached))
