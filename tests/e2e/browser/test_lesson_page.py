@@ -338,7 +338,8 @@ async def test_the_keyboard_can_leave_the_terminal(page: Page, server: Server) -
     server.replaced["worker.js"] = SOLVING_WORKER % "''"
     await page.go(f"{server.url}#overlay")
     is_in_terminal = "document.activeElement.matches('.xterm textarea')"
-    await page.until(is_in_terminal)
+    # The terminal takes the focus again when the cluster is ready.
+    await page.until(f"document.querySelector('[data-state=running]') && {is_in_terminal}")
     await page.press("Tab")
     assert await page.evaluate(is_in_terminal)
     for key in ("Escape", "Tab", "ArrowLeft"):
