@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.cli.builtin_kubectl import _download, _HostMachine, _Terminal
-from podwire.emulator.userland.shell.commands.kubectl.kubectl import LIMITS, run_kubectl
+from podwire.emulator.userland.shell.commands.kubectl.kubectl import run_kubectl
 from podwire.emulator.userland.shell.context import Buffer
 from tests.support.apiserver.api_servers import KUBECTLS, Result, api_server
 
@@ -235,7 +235,7 @@ async def built_in(server: RunningApiServer, words: list[str]) -> Result:
 
 
 def comparable(result: Result) -> Result:
-    return result._replace(out=DRAWN.sub("…", result.out), err=result.err.removesuffix(LIMITS))
+    return result._replace(out=DRAWN.sub("…", result.out))
 
 
 @pytest.mark.parametrize("script", SCRIPTS)

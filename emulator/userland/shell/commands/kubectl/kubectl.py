@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 # Accepted so that tutorials run unchanged.
 WITHOUT_EFFECT: Final = ("v", "request-timeout", "pod-running-timeout")
-# Follows an unknown command or flag, which may well exist in the real kubectl.
+# In the browser, this follows an unknown command or flag, which the real kubectl may have.
 LIMITS: Final = "Podwire's built-in kubectl has only the common commands and flags of kubectl.\n"
 HELP: Final = "kubectl controls the Kubernetes cluster manager.\n\nCommands:\n"
 
@@ -49,7 +49,7 @@ async def run_kubectl(
     host: Host | None = None,
 ) -> int:
     """Run one command; returns its exit status.  See ``Session`` for the options."""
-    limits = LIMITS if host is None else host.limits
+    limits = "" if host is None else host.limits
     try:
         command = read_command_line(words)
     except CommandLineError as error:
