@@ -41,7 +41,8 @@ async def names(exercise: Exercise) -> set[str]:
 
 def test_every_kind_of_fault_can_be_injected_and_healed() -> None:
     async def scenario(exercise: Exercise) -> None:
-        await perform(exercise, REPAIR)
+        # Without its boot script, the node does not get the lesson's fault back when it reboots.
+        await perform(exercise, REPAIR, {"node": "node-1", "run": "rm /etc/rc.local"})
         for name, kind in SUBCOMMANDS.items():
             await perform(exercise, FAULTS[name])
             active = (await exercise._machines.injector(exercise._api)).faults()
