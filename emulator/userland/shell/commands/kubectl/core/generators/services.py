@@ -44,7 +44,8 @@ def _service(request: Request, type_: str) -> Object:
     args, labels = request.args, {"app": request.name}
     if type_ == "ExternalName":
         require(args, "external-name")
-        if names.dns1123_subdomain(args.text("external-name")):
+        # The API server accepts a final dot.
+        if names.dns1123_subdomain(args.text("external-name").removesuffix(".")):
             raise UsageError(f"invalid service external name {args.text('external-name')}")
     elif not args.all("tcp") and args.text("clusterip") != "None":
         raise UsageError("at least one tcp port specifier must be provided")
