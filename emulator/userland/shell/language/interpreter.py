@@ -83,7 +83,8 @@ class Interpreter:
             state = State(
                 list(arguments), set(ctx.env), pid, ctx.clock.monotonic, ctx.clock.monotonic()
             )
-            state.expands_aliases = state.inherits_errexit = ctx.shell != "bash"
+            state.expands_aliases = ctx.shell != "bash"
+            state.inherits_errexit = ctx.shell != "bash" and ctx.style != "busybox"
         self.state = state
         self.state.set_options(options, on=True)
         self.expand = Expander(ctx, self.state, self._substitute, self._substitute_file)
