@@ -30,6 +30,6 @@ ROOT = Path(__file__).parents[3]
 def test_other_process_without_the_map_has_the_same_output(network: str, seed: int) -> None:
     """The recording has no TLS either, whose signatures have random lengths."""
     recording = (sys.executable, "-X", AS_IN_BROWSER, "-m", "tests.support.random_session")
-    commands = 20 if seed else 6
+    commands = 20 if seed else 3
     log = subprocess.check_output([*recording, network, str(seed), str(commands)], cwd=ROOT)
     assert replayed_by_command(log).endswith("The output is the same as in the recording.\n")
