@@ -181,7 +181,7 @@ def test_difference_comes_with_what_has_changed() -> None:
         "start. The lesson has changed since the recording. "
         "It was recorded with Podwire 0.4.0, and this is 0.5.0."
     )
-    assert hash_of_lesson("a\r\nb\r\n") == hash_of_lesson("a\nb") != hash_of_lesson("a\nc")
+    assert hash_of_lesson("a\r\nb\r\n") == hash_of_lesson("a\nb") == "7e18f737311b2dc3"
 
 
 @pytest.mark.parametrize(
