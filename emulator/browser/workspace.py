@@ -54,8 +54,9 @@ class Workspace:
         self._consoles: dict[int, Console] = {}
         self._columns = 80
         self._streams: dict[int, asyncio.Task[None]] = {}
-        # What the page has sent, and what it will receive, before the cluster is ready.
+        # What the page has sent before the cluster is ready.
         self._early: list[dict[str, Any]] = []
+        # The events of the replay or of the current slice; each is the effect of an input.
         self._held: list[tuple[str, dict[str, object]]] = []
         self._reported_seconds: int | None = None
         self._reported_output: Digest | None = None
@@ -79,7 +80,7 @@ class Workspace:
         """See ``Audience``."""
         if kind == "closed":
             del self._consoles[int(str(fields["terminal"]))]
-        if self.is_ready or kind in ("progress", "failed"):
+        if kind in ("progress", "failed"):
             self._send(kind, **fields)
         else:
             self._held.append((kind, fields))
@@ -126,7 +127,10 @@ class Workspace:
     # To the page
 
     def report(self) -> None:
-        """Send the progress of a replay, its end, or the clock; call this after each slice."""
+        """Send the progress of a replay, or the clock and the events; call this after each slice.
+
+        Events follow the log's new end, so a link or a file has all that the page shows.
+        """
         if (elapsed_ms := self._run.elapsed_ms) is None:
             return
         if not self.is_ready and self._run.has_replayed:
@@ -140,6 +144,9 @@ class Workspace:
             if is_new_second or end.output != self._reported_output:
                 self._reported_output = end.output
                 self._send("end-of-log", end=moment_to_json(end))
+            events, self._held = self._held, []
+            for kind, fields in events:
+                self._send(kind, **fields)
         elif is_new_second and (total_ms := self._log.end.at_ms):
             text = f"Replaying {clock_text(elapsed_ms)} of {clock_text(total_ms)}"
             self._send("progress", text=text, done=elapsed_ms, total=total_ms)
@@ -158,11 +165,9 @@ class Workspace:
         self._send("log", log=log_to_json(log), canUndo=any(map(can_undo, log.inputs)))
         if divergence := recorder.divergence(self._origin):
             self._send("diverged", text=divergence)
-        for kind, fields in self._held:
-            self._send(kind, **fields)
         for message in self._early:
             self.receive(message)
-        self._held, self._early = [], []
+        self._early = []
 
     # From the page
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 import json
 import re
@@ -37,6 +38,8 @@ class Page:
         # All output of each terminal, and the input log as the page stores it.
         self.screens: dict[int, str] = {}
         self.log: Message = {}
+        # The log at the moment at which the result of the last check arrived.
+        self.log_at_check: Message = {}
         self.session = Session(self._receive, self._stopwatch)
         self._ids = itertools.count()
 
@@ -58,6 +61,8 @@ class Page:
                 self.log["end"] = {"at": message["input"]["at"], "output": "0:0"}
             case "end-of-log":
                 self.log["end"] = message["end"]
+            case "checked":
+                self.log_at_check = copy.deepcopy(self.log)
 
     def close(self) -> None:
         self.session.close()

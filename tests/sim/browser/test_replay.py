@@ -42,6 +42,7 @@ def test_reload_restores_terminals_hints_results_and_the_editor(page: Page) -> N
     page.start(**start)
     page.call("reveal", "revealed", what="hint")
     assert not page.call("check", "checked")["solved"]
+    assert page.log_at_check == page.log, "a link that is copied now would end before the result"
     page.call("open", "opened", terminal=1)
     page.type("word=second; cat\r", "cat\n", terminal=1)
     page.type("typed\r", "typed\ntyped\n", terminal=1)
@@ -51,7 +52,8 @@ def test_reload_restores_terminals_hints_results_and_the_editor(page: Page) -> N
 
     recorded = page.screens
     assert reloaded(page, **start) == recorded
-    events = [each["type"] for each in page.messages if each["type"] not in ("progress", "output")]
+    routine = ("progress", "output", "clock", "end-of-log")
+    events = [each["type"] for each in page.messages if each["type"] not in routine]
     assert events[:6] == ["ready", "log", "revealed", "checked", "opened", "edit"]
     page.send("edited", text=shown.replace("app: web", "app: other", 1))
     assert "app=other" in page.run("kubectl get pod web --show-labels")[1]
