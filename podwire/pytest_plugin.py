@@ -10,14 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import importlib
 import inspect
-import os
-import shlex
-import shutil
-import sys
-import tempfile
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
@@ -46,7 +39,6 @@ _SUMMARIES: Final = {
     "podwire_replay": "podwire: replay",
     "podwire_explore": "podwire: fault search",
 }
-_LONG_SEARCH_OPTIONS: Final = ("time-budget", "seed", "shard", "spread", "summary", "guide")
 # What gives a test a cluster.
 _FIXTURES: Final = frozenset(("podwire_cluster", "podwire_shared"))
 # Markers of tests that a plugin for asynchronous ones runs.
@@ -80,141 +72,17 @@ def _state(owner: pytest.Item | pytest.Config) -> _State:
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the ``--podwire-*`` options."""
     exempt_own_modules()  # in the first hook of a run, before a conftest.py imports them
-    group = parser.getgroup("podwire")
-    group.addoption(
-        "--podwire-keep",
-        action="store_true",
-        help="keep the podwire_cluster of each failed test running, and print how to connect to it",
-    )
-    group.addoption(
-        "--podwire-logs",
-        action="store_true",
-        help="add the logs of all cluster components to the report of a failed test",
-    )
-    group.addoption(
-        "--podwire-capture",
-        metavar="DIRECTORY",
-        help="capture the packets of all nodes, and keep the pcapng files of failed tests in "
-        "this directory (default: no capture)",
-    )
-    group.addoption(
-        "--podwire-explore",
-        metavar="N",
-        type=int,
-        help="make N runs of each test whose marker has explore=, instead of the marker's number",
-    )
-    _add_long_search_options(parser, group)
-    group.addoption(
-        "--podwire-concurrency",
-        metavar="N",
-        type=int,
-        help="run N runs of a search or replay in real time concurrently (default: as many as "
-        "the host's CPUs, memory and load allow)",
-    )
-    group.addoption(
-        "--podwire-replay",
-        metavar="FILE",
-        help="run the test that this file names with the file's seed and faults; if that passes, "
-        "try nearby runs or, in real time, repeat it",
-    )
-    group.addoption(
-        "--podwire-kubernetes",
-        metavar="DIRECTORY",
-        help="run the real control plane of this directory in all clusters in real time, except "
-        "those with their own argument kubernetes",
-    )
-    group.addoption(
-        "--podwire-as-kind",
-        action="store_true",
-        help="replace kind with 'podwire kind' for tests that create clusters with kind",
-    )
+    from podwire.pytest_options import add_options
 
-
-def _add_long_search_options(parser: pytest.Parser, group: Any) -> None:
-    group.addoption(
-        "--podwire-time-budget",
-        metavar="DURATION",
-        help="search each test whose marker has explore= for this long, such as 90s or 2h, instead "
-        "of for the marker's number of runs; shrinking a failure takes additional time",
-    )
-    group.addoption(
-        "--podwire-seed",
-        metavar="SEED",
-        help="search with this integer instead of the marker's seed; `random` prints a new one",
-    )
-    group.addoption(
-        "--podwire-shard",
-        metavar="I/N",
-        help="do only part I of N of each search, counted from 1",
-    )
-    group.addoption(
-        "--podwire-spread",
-        action="store_true",
-        help="divide each search among all workers of pytest-xdist",
-    )
-    group.addoption(
-        "--podwire-summary",
-        metavar="FILE",
-        help="write the runs, faults and labels of all searches to this file, as JSON",
-    )
-    group.addoption(
-        "--podwire-guide",
-        metavar="PACKAGE",
-        action="append",
-        help="let the lines of this installed package guide searches in virtual time; repeatable, "
-        "and adds to the ini setting `podwire_guide`",
-    )
-    parser.addini("podwire_guide", "installed packages whose lines guide searches", type="args")
+    add_options(parser)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and apply the options that concern the whole run."""
+    from podwire.pytest_options import apply_options
+
     config.addinivalue_line("markers", MARKER)
-    for option in ("--podwire-explore", "--podwire-concurrency"):
-        if (count := config.getoption(option)) is not None and count < 1:
-            raise pytest.UsageError(f"{option}: expected a positive integer, got {count}")
-    if config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replay import replay_of
-
-        replay_of(config)  # validates the file
-    values = [config.getoption(f"--podwire-{name}") for name in _LONG_SEARCH_OPTIONS]
-    if any(value not in (None, False) for value in values):
-        from podwire.emulator.testing.plugin.long_searches import configure
-
-        configure(config)
-    if config.getoption("--podwire-kubernetes"):
-        from podwire.emulator.testing.plugin.kubernetes_option import apply_option
-
-        apply_option(config)
-    if config.getoption("--podwire-as-kind"):
-        folder = tempfile.mkdtemp(prefix="podwire-kind-")
-        config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
-        program = os.path.join(folder, "kind")
-        with open(program, "w") as file:
-            file.write(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m podwire kind "$@"\n')
-        os.chmod(program, 0o755)
-        os.environ["PATH"] = f"{folder}{os.pathsep}{os.environ.get('PATH', '')}"
-        # pytest-kind would download one.
-        if hasattr(config.option, "kind_bin") and not config.option.kind_bin:
-            config.option.kind_bin = program
-        with contextlib.suppress(ImportError):
-            _replace_default_paths(importlib.import_module("pytest_kind").KindCluster, program)
-
-
-def _replace_default_paths(kind_cluster: Any, program: str) -> None:
-    """Let those who make a KindCluster themselves have our kind, and the user's kubectl."""
-    from podwire.emulator.testing.patches.installer import assign
-
-    paths = {"kind_path": program, "kubectl_path": shutil.which("kubectl")}
-    start = kind_cluster.__init__
-
-    @functools.wraps(start)
-    def with_paths(self: Any, *args: Any, **options: Any) -> None:
-        given = inspect.signature(start).bind(self, *args, **options).arguments
-        found = {name: Path(path) for name, path in paths.items() if path and not given.get(name)}
-        start(**{**given, **found})
-
-    assign("pytest_kind.KindCluster: __init__", kind_cluster, with_paths)
+    apply_options(config)
 
 
 @pytest.hookimpl(trylast=True)

@@ -74,7 +74,7 @@ WEB_PAGES: Final = (DASHBOARD, "emulator/map/app/", "emulator/learn/site/app/")
 # Modules whose public docstrings users read in the reference or with help().
 PUBLIC_API: Final = (
     "podwire/__init__.py",
-    "podwire/pytest_plugin.py",
+    "podwire/pytest_*.py",
     "agents/pod_network/*.py",
     "emulator/base/errors.py",
     "emulator/testing/cluster*.py",

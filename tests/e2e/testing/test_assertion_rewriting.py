@@ -71,7 +71,8 @@ def run(folder: Path, program: str, *options: str, test: str = "test_it.py") -> 
 def test_the_plugin_imports_almost_nothing_and_only_the_users_files_are_rewritten(
     tmp_path: Path,
 ) -> None:
-    modules = ["podwire.assertion_rewriting", "podwire.exports", "podwire.pytest_plugin"]
+    names = ("assertion_rewriting", "exports", "pytest_options", "pytest_plugin")
+    modules = [f"podwire.{name}" for name in names]
     assert f"imported: {modules}," in run(tmp_path, MAIN, "-pno:xdist")
 
 
