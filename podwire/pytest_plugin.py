@@ -105,17 +105,24 @@ def pytest_runtest_logreport(report: Any) -> None:
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     """Show what each replay and each search tried, unless its failure report does."""
+    stats = terminalreporter.stats
+    reports = [each for key in ("passed", "xfailed", "xpassed") for each in stats.get(key, ())]
+    reports += filter(_has_passed_unexpectedly, stats.get("failed", ()))
     for property_name, title in _SUMMARIES.items():
         lines = [
             f"{report.nodeid}: {summary}"
-            for outcome in ("passed", "xfailed", "xpassed")
-            for report in terminalreporter.stats.get(outcome, ())
+            for report in reports
             for name, summary in getattr(report, "user_properties", ())
             if name == property_name
         ]
         if lines:
             terminalreporter.section(title)
             terminalreporter.line("\n".join(lines))
+
+
+def _has_passed_unexpectedly(report: Any) -> bool:
+    """Return whether a test has failed only because of ``xfail(strict=True)``."""
+    return isinstance(report.longrepr, str) and report.longrepr.startswith("[XPASS(strict)]")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:

@@ -7,7 +7,7 @@ import pytest
 import redis.asyncio as redis
 from invoices import issue_invoices
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 
 
 @pytest.mark.podwire(nodes=1, explore=30)

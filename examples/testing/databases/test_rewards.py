@@ -9,7 +9,7 @@ import redis
 from dramatiq.brokers.redis import RedisBroker
 from rewards import reward_task, work
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 
 
 @pytest.mark.podwire(nodes=1, explore=30)

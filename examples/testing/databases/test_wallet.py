@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 from wallet import Database, take_payments
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 # Each commit takes 100 ms, as with a distant synchronous replica, so faults often hit one.
 SLOW_COMMITS = ("--commit_delay=100000", "--commit_siblings=0")
 

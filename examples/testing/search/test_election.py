@@ -6,7 +6,7 @@ import functools
 import pytest
 from election import operator
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"}}
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from leases import store_app, worker_app
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 
 
 @pytest.mark.podwire(time="virtual", explore=200)

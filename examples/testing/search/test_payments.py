@@ -8,7 +8,7 @@ import aiohttp
 import pytest
 from payments import bank_app, shop_app
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 
 
 @pytest.mark.podwire(time="virtual", explore=200)

@@ -6,7 +6,7 @@ import time
 import pytest
 from storefront import recommendations_app, storefront_app
 
-PLANTED = pytest.mark.xfail(reason="the planted bug", strict=True)
+PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
 
 
 @pytest.mark.podwire(time="virtual", explore=200)

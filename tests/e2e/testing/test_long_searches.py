@@ -133,6 +133,16 @@ def test_the_budget_replaces_the_markers_number_and_spares_shrinking(tmp_path: P
     assert "runs: 3 passed" in run_pytest(tmp_path, files, *options)[1]
 
 
+def test_a_search_that_misses_an_expected_failure_shows_its_runs(tmp_path: Path) -> None:
+    source = f"""{HEADER}
+    @pytest.mark.xfail(strict=True)
+    async def test_it(podwire_cluster): pass
+    """
+    code, out = run_pytest(tmp_path, {"test_it.py": source}, "--podwire-explore=1")
+    assert code == 1, out
+    assert "test_it.py::test_it: 1 run with 0 faults passed" in out
+
+
 ENDLESS = f"""{HEADER}
     SIGNAL = os.open(os.environ["FIFO"], os.O_WRONLY)
 
