@@ -97,6 +97,8 @@ class _Collector:
         self._final: dict[str, Entry] = {}
         self._lock = threading.Lock()
         self._write_error = ""
+        # False if pytest ends with a usage error before it collects tests.
+        self._has_begun = False
 
     def note_progress(self, message: tuple[str, Entry]) -> None:
         """Keep the entry of a search that has not been reported yet."""
@@ -127,6 +129,7 @@ class _Collector:
         self._write(exit_code=None)
         if self._write_error:
             raise pytest.UsageError(self._write_error)
+        self._has_begun = True
 
     def pytest_runtest_logreport(self, report: Any) -> None:
         """Keep the final entry of a search."""
@@ -146,7 +149,7 @@ class _Collector:
     @pytest.hookimpl(trylast=True)
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         """Show the runs, faults and labels of each search."""
-        if self._config.getoption("collectonly"):
+        if self._config.getoption("collectonly") or not self._has_begun:
             return
         lines = [line for entry in self._entries() for line in summary.lines_of(entry)]
         shard = "" if self._options.shard is None else f" of shard {self._options.shard}"

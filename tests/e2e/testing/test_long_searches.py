@@ -293,4 +293,5 @@ def test_workers_in_one_directory_cannot_share_a_file_with_state(tmp_path: Path)
 def test_invalid_options_run_nothing(tmp_path: Path, options: list[str], message: str) -> None:
     code, out = run_pytest(tmp_path, {"test_it.py": "def test_it(): pass"}, *options)
     assert code == pytest.ExitCode.USAGE_ERROR, out
-    assert message in out
+    assert out.count(message) == 1, out
+    assert "No search ran" not in out
