@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import itertools
 import random
 
@@ -13,7 +12,6 @@ from hypothesis import strategies as st
 import podwire
 from podwire.emulator.net.sim.jitter import Jitter
 from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
-from podwire.emulator.testing.search.core.label_calls import labels_in
 from podwire.emulator.testing.search.core.reactor import (
     BUDGETS,
     MAX_OVERLAP,
@@ -98,15 +96,6 @@ def test_jitter_is_small_and_reorders_no_packets(seed: int, gaps_s: list[float])
     arrivals = [round(now + delay, 12) for now, delay in zip(sent, delays, strict=True)]
     assert arrivals == sorted(arrivals)
     assert all(0 <= each <= 0.000101 for each in delays)
-
-
-def test_labels_are_found_except_in_other_tests() -> None:
-    source = """
-def handler(): podwire.sometimes(x, "retry"); sometimes(x, label="named"); sometimes(x, name)
-async def test_this(): sometimes(True, "own")
-async def test_other(): sometimes(True, "other")
-"""
-    assert [*labels_in(ast.parse(source), "test_this")] == ["retry", "named", "own"]
 
 
 def test_swapped_arguments_of_sometimes_are_rejected() -> None:

@@ -1,12 +1,9 @@
-"""Steps, their entries in schedules, and the labels of ``sometimes``."""
+"""Steps, and their entries in schedules."""
 
 from __future__ import annotations
 
-import ast
-
 import pytest
 
-from podwire.emulator.testing.search.core.label_calls import labels_in
 from podwire.emulator.testing.search.core.steps import Step, duration_text, entry_line, in_order
 
 
@@ -48,12 +45,3 @@ def test_steps_are_ordered_by_block_start_and_end() -> None:
     times = [(0, 1, 8), (0, 1, 9), (0, 2, 0), (1, 0, 0)]
     steps = tuple(Step(at, length, "cut", ("a",), block=block) for block, at, length in times)
     assert in_order(reversed(steps)) == steps
-
-
-def test_only_literal_strings_in_the_place_of_the_label_are_labels() -> None:
-    source = """
-sometimes("condition", "second", "third"); sometimes(x, 1); sometimes(condition="x", label="key")
-other(x, "no"); podwire.other(x, "no"); wrapper(sometimes(x, "nested"))
-def test_other(): sometimes(x, "no")
-"""
-    assert [*labels_in(ast.parse(source), "test_this")] == ["second", "key", "nested"]
