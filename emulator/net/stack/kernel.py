@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.capture import Sink
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+    from podwire.emulator.net.stack.ip.neigh import ResolutionObserver
     from podwire.emulator.net.stack.sandbox import Sandbox
     from podwire.emulator.net.stack.skb import Skb
 
@@ -81,6 +82,7 @@ class Kernel:
         self.on_table_full: Callable[[str, str], None] = _ignore
         # Each receives every drop, with the packet, frame or batch that it concerns.
         self.drop_listeners: list[Callable[[Drop, object], None]] = []
+        self.resolution_observer: ResolutionObserver | None = None
         # The drops of all namespaces, including deleted ones.
         self.drop_totals: dict[DropReason, int] = {}
         self._woken = False

@@ -16,7 +16,7 @@ from podwire.emulator.testing.messages.preview import MAX_HEAD, preview
 from podwire.emulator.testing.messages.streams import remember
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.messages.history import History
+    from podwire.emulator.testing.messages.history import History, Loss
     from podwire.emulator.testing.messages.pods import Pod
 
 # Older datagrams are no longer recognized.
@@ -49,10 +49,10 @@ class Datagrams:
         if (message := self._in_flight.pop(_key(Packet(data)), None)) is not None:
             pod.deliver(message)
 
-    def dropped(self, packet: Packet, cause: str) -> None:
+    def dropped(self, packet: Packet, loss: Loss) -> None:
         """Record the drop of a datagram, or of its first fragment."""
         if (message := self._in_flight.get(_key(packet))) is not None:
-            message.add_drop(cause)
+            message.add_loss(loss)
 
 
 def _payload(packet: Packet) -> bytes:

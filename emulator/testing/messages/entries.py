@@ -145,6 +145,13 @@ class _Run:
                 continue
             if not self._is_near_fault(each.sent.at, each.sent.at + each.transit_s, 0):
                 usual[key] = each.transit_s
+        # The history has only slow handshakes, which a fault's aftermath may have delayed.  One
+        # takes at most two round trips: for the neighbor's address, and for the connection.
+        for (sender, receiver, kind), transit_s in usual.items():
+            there_s = usual.get((sender, receiver, Kind.DATA))
+            if kind is Kind.CONNECT and there_s is not None:
+                back_s = usual.get((receiver, sender, Kind.DATA), there_s)
+                usual[sender, receiver, kind] = min(transit_s, 2 * (there_s + back_s))
         return usual
 
     def _is_late(self, message: Message) -> bool:
@@ -288,8 +295,10 @@ def _overtakers(
 def _trouble(message: Message) -> str:
     """Describe what has kept a message from its receiver; "" if that is not known."""
     parts = []
-    if message.drops:
-        parts.append(f"dropped ({'; '.join(message.drops[:MAX_NAMES])})")
+    for awaited in dict.fromkeys(loss.awaited for loss in message.losses):
+        causes = [loss.cause for loss in message.losses if loss.awaited == awaited]
+        what = f"waits for {awaited}, which was dropped" if awaited else "dropped"
+        parts.append(f"{what} ({'; '.join(causes[:MAX_NAMES])})")
     if message.is_held:
         parts.append(f"waits in the socket while {message.receiver} is frozen")
     return "; ".join(parts)

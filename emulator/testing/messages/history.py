@@ -39,6 +39,14 @@ class Kind(enum.Enum):
     NOTICE = enum.auto()
 
 
+class Loss(NamedTuple):
+    """Why a packet has not continued on its way."""
+
+    cause: str
+    # The protocol, such as "ARP", if the packet only waits, and that protocol's was dropped.
+    awaited: str = ""
+
+
 @dataclass(slots=True, eq=False)
 class Message:
     """One message, and what has happened to it so far."""
@@ -57,8 +65,7 @@ class Message:
     is_request: bool = False
     # In HTTP, the request that it answers.
     request: Message | None = None
-    # What has dropped its packets.
-    drops: tuple[str, ...] = ()
+    losses: tuple[Loss, ...] = ()
     retransmissions: int = 0
     # When its last byte reached the receiver's socket, and if not, why that is no longer expected.
     delivered: Moment | None = None
@@ -85,17 +92,17 @@ class Message:
     @property
     def is_disturbed(self) -> bool:
         """Whether it was dropped, retransmitted, held or not delivered."""
-        return bool(self.drops or self.retransmissions or self.is_held or self.delivered is None)
+        return bool(self.losses or self.retransmissions or self.is_held or self.delivered is None)
 
     def fail(self, reason: str, moment: Moment) -> None:
         """Record why it is no longer expected, unless there is no reason or an earlier one."""
         if reason and not self.failure:
             self.failure, self.failed = reason, moment
 
-    def add_drop(self, cause: str) -> None:
-        """Record that one of its packets was dropped."""
-        if self.delivered is None and cause not in self.drops:
-            self.drops += (cause,)
+    def add_loss(self, loss: Loss) -> None:
+        """Record that one of its packets was dropped, or waits because of a drop."""
+        if self.delivered is None and loss not in self.losses:
+            self.losses += (loss,)
 
 
 class Change(NamedTuple):

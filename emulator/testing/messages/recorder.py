@@ -11,7 +11,7 @@ import functools
 import weakref
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, Egress
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, DropReason, Packet
 from podwire.emulator.net.stack.skb import Skb
@@ -20,14 +20,16 @@ from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 from podwire.emulator.testing.backends.virtual import Simulated
 from podwire.emulator.testing.messages.datagrams import Datagrams
-from podwire.emulator.testing.messages.history import LATE_S, History, Kind, Message
+from podwire.emulator.testing.messages.history import LATE_S, History, Kind, Loss, Message
 from podwire.emulator.testing.messages.pods import Pod
+from podwire.emulator.testing.messages.resolutions import Resolutions
 from podwire.emulator.testing.messages.streams import End, Streams, remember
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.kubelet.container import Container
+    from podwire.emulator.net.stack.ip.neigh import Neighbour
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.packet import Drop
     from podwire.emulator.testing.backends.machines import Machines
@@ -36,6 +38,9 @@ if TYPE_CHECKING:
 MAX_PODS: Final = 10_000
 # A lookup takes several round trips, which a delay multiplies; a lost query costs seconds.
 SLOW_LOOKUP_S: Final = 25 * LATE_S
+# How the description of a fault ends.
+HINT: Final = " (podwire heal)"
+NO_LISTENER: Final = "nothing listens on the port"
 
 
 def record(machines: Machines, spans: Iterable[Sequence[float]]) -> History | None:
@@ -59,6 +64,7 @@ class _Recorder:
         self.history = history
         self.streams = Streams(history)
         self.datagrams = Datagrams(history)
+        self._resolutions = Resolutions(self._on_delay)
         self._pods: dict[str, Pod] = {}
         # Kernels allow no weak references when they are compiled, but their listeners do.
         self._listeners: weakref.WeakSet[object] = weakref.WeakSet()
@@ -81,28 +87,36 @@ class _Recorder:
             listener = functools.partial(self._on_drop, kernel)
             self._listeners.add(listener)
             kernel.drop_listeners.append(listener)
+            kernel.resolution_observer = self._resolutions
 
     def _on_drop(self, kernel: Kernel, drop: Drop, carrier: object) -> None:
         if kernel.sandbox is not None or drop.reason is DropReason.NOT_FOR_US:
             return
-        cause = _cause(drop, kernel.hostname)
+        self._attribute(Loss(_cause(drop, kernel.hostname)), carrier, kernel)
+
+    def _on_delay(self, neighbor: Neighbour, packet: Packet, fault: str) -> None:
+        protocol = "ARP" if ip_version(neighbor.ip) == 4 else "neighbor discovery"
+        self._attribute(Loss(fault.removesuffix(HINT), protocol), packet, neighbor.dev.ns.kernel)
+
+    def _attribute(self, loss: Loss, carrier: object, kernel: Kernel) -> None:
+        """Add a loss to the messages in a packet, frame or batch."""
         for packet in _inner_packets(carrier, kernel):
             if packet.proto == UDP:
-                self.datagrams.dropped(packet, cause)
+                self.datagrams.dropped(packet, loss)
             elif packet.proto == TCP and packet.payload_len >= tcp.HEADER_LEN:
-                self._on_segment_drop(packet, drop, cause)
+                self._attribute_to_segment(loss, packet)
 
-    def _on_segment_drop(self, packet: Packet, drop: Drop, cause: str) -> None:
+    def _attribute_to_segment(self, loss: Loss, packet: Packet) -> None:
         data, at = packet.data, packet.header_len
         flags = tcp.flags_of(data, at)
         if flags & tcp.SYN and flags & tcp.ACK:
-            self.streams.handshake_dropped((tcp.ack_of(data, at) - 1) & SEQ_MASK, cause)
+            self.streams.handshake_dropped((tcp.ack_of(data, at) - 1) & SEQ_MASK, loss)
         elif flags & tcp.SYN:
-            self.streams.handshake_dropped(tcp.seq_of(data, at), cause)
-        elif drop.reason is not DropReason.NO_SOCKET:  # the message's failure explains that
+            self.streams.handshake_dropped(tcp.seq_of(data, at), loss)
+        elif loss.cause != NO_LISTENER:  # the message's failure explains that
             size = packet.payload_len - tcp.header_length(data, at)
             if size > 0:
-                self.streams.data_dropped(tcp.seq_of(data, at), size, cause)
+                self.streams.data_dropped(tcp.seq_of(data, at), size, loss)
 
 
 class _Sockets:
@@ -137,11 +151,11 @@ class _Sockets:
 
 def _cause(drop: Drop, node: str) -> str:
     """Describe what has dropped a packet."""
-    detail = drop.detail.removesuffix(" (podwire heal)")
+    detail = drop.detail.removesuffix(HINT)
     if drop.reason is DropReason.LINK_BROKEN and detail:
         return detail
     if drop.reason is DropReason.NO_SOCKET:
-        return "nothing listens on the port"
+        return NO_LISTENER
     if drop.reason is DropReason.NETFILTER_REJECT and (
         "has no endpoints" in detail or "no-endpoint" in detail
     ):

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.net.wire.tcp_segment import Segment
-    from podwire.emulator.testing.messages.history import History
+    from podwire.emulator.testing.messages.history import History, Loss
     from podwire.emulator.testing.messages.pods import Pod
 
 K = TypeVar("K")
@@ -79,16 +79,20 @@ class Streams:
         client.join(server)
         return server
 
-    def handshake_dropped(self, first_seq: int, cause: str) -> None:
-        """Record the drop of a SYN, or of the reply to it."""
-        if (client := self._clients.get(first_seq)) is not None:
-            client.handshake.add_drop(cause)
+    def handshake_dropped(self, first_seq: int, loss: Loss) -> None:
+        """Record the drop of a SYN, or of the reply to it, unless the client has given up."""
+        if (client := self._clients.get(first_seq)) is None:
+            return
+        failed = client.handshake.failed
+        # A reset can reach the client before the drop that has caused it is counted.
+        if failed is None or failed.at == self.history.clock():
+            client.handshake.add_loss(loss)
 
-    def data_dropped(self, seq: int, size: int, cause: str) -> None:
+    def data_dropped(self, seq: int, size: int, loss: Loss) -> None:
         """Record the drop of a segment with data."""
         for end in self.waiting:
             for write in end.writes_in(seq, size):
-                write.message.add_drop(cause)
+                write.message.add_loss(loss)
 
 
 @dataclass(slots=True)

@@ -12,11 +12,13 @@ import pytest
 from aiohttp import web
 
 import podwire
+from podwire.emulator.net.addr import bracketed
 from podwire.emulator.net.stack.netns import NetNs
 from podwire.emulator.testing.report import begin, sections
 
 MESSAGES = "messages between pods"
 TIMELINE = "recent events and fault timeline"
+IPV6 = {"ip_family": "ipv6"}
 Test = Callable[[podwire.Cluster], Awaitable[None]]
 
 
@@ -126,6 +128,46 @@ def test_recording_changes_no_packet(monkeypatch: pytest.MonkeyPatch) -> None:
         assert (MESSAGES in report_of(overtake_a_lease, messages=messages)) is messages
     assert len(runs[0]) > 100
     assert runs[0] == runs[1]
+
+
+@pytest.mark.thorough("ipv6")
+@pytest.mark.parametrize(
+    ("options", "protocol"),
+    [pytest.param({}, "ARP", id="ipv4"), pytest.param(IPV6, "neighbor discovery", id="ipv6")],
+)
+def test_a_short_cut_delays_all_that_waits_for_arp(options: dict[str, Any], protocol: str) -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        async with (
+            cluster.serve(store, name="store", port=80, node="node-0"),
+            cluster.serve(store, name="other", port=80, node="node-0"),
+            cluster.session(pod="a", node="node-0") as a,
+        ):
+            url, other_url = [await direct_url(cluster, name) for name in ("store", "other")]
+            async with cluster.schedule("- {at: 0s, for: 10ms, cut: [store]}"):
+                await asyncio.sleep(0.001)
+                await a.put(other_url, data="unaffected")
+                with pytest.raises(TimeoutError):
+                    await a.put(url, timeout=aiohttp.ClientTimeout(0.5))
+                await a.put(url, data="second")
+
+    text = report_of(test, **options)[MESSAGES]
+    waits = rf"waits for {protocol}, which was dropped \(default/store ↔ all others is cut\)"
+    assert_in_order(
+        text,
+        r"a → other +PUT /owner unaffected  ⇒ 204",
+        rf"connect to port 80\n +! #1 {waits}\n",
+        r"connect to port 80\n +! #1 failed: the client stopped waiting",
+        rf"connect to port 80\n +! {waits}; connected 0\.500s after it was sent",
+        r"\+1\.00\ds  a → store +PUT /owner second",
+    )
+    assert text.count("connect to port") == 3
+    assert "nothing listens" not in text
+
+
+async def direct_url(cluster: podwire.Cluster, pod: str) -> str:
+    """Return a URL that needs no DNS and no Service."""
+    address = (await cluster.get(f"pod/{pod}"))["status"]["podIP"]
+    return f"http://{bracketed(address)}/owner"
 
 
 async def udp_server() -> None:

@@ -80,11 +80,15 @@ class PodImpairments:
         if not links:
             kernel.backlog(peer, skb)
             return None
-        return self.impair(
+        drop = self.impair(
             links,
             skb,
             lambda data: kernel.backlog(peer, skb if data is skb.data else skb.with_data(data)),
         )
+        observer = kernel.resolution_observer
+        if drop is not None and observer is not None and kernel.sandbox is None:
+            observer.dropped(skb, peer, drop)
+        return drop
 
     def impair(
         self, links: list[ImpairedLink], sent: Skb | Packet, deliver: Callable[[bytes], None]

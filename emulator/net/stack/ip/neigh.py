@@ -16,7 +16,7 @@ namespace is counted separately, and the entries of both IP versions count toget
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.sharing import shared
@@ -88,6 +88,16 @@ class Neighbour:
         return queue or []
 
 
+class ResolutionObserver(Protocol):
+    """Learns why packets wait for a neighbor's address; it must not change anything."""
+
+    def waiting(self, neighbor: Neighbour, packet: Packet) -> None:
+        """Notice a packet just before it joins the neighbor's queue."""
+
+    def dropped(self, frame: Skb, receiver: Device, drop: Drop) -> None:
+        """Notice any frame that a fault drops on the veth pair of a pod."""
+
+
 @shared
 def _key(device_index: int, ip: int) -> tuple[int, int]:
     return device_index, ip
@@ -144,6 +154,8 @@ class NeighbourTable:
             waiting = f"{limit} packets are waiting for {resolver.protocol}"
             detail = f"{format_ip(nexthop)} dev {dev.name}: {waiting}"
             self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), lost)
+        if self._kernel.resolution_observer is not None:
+            self._kernel.resolution_observer.waiting(entry, packet)
         entry.queue.append(packet)
         if state is not NeighState.INCOMPLETE:
             entry.probes = 0

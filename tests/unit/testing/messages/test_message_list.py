@@ -3,6 +3,7 @@
 import asyncio
 import re
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -11,7 +12,7 @@ from podwire.emulator.net.wire.tcp import ACK
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.messages.entries import Entry, entries_of
-from podwire.emulator.testing.messages.history import History, Message
+from podwire.emulator.testing.messages.history import History, Loss, Message
 from podwire.emulator.testing.messages.pods import Pod
 from podwire.emulator.testing.messages.selection import (
     MAX_ENTRIES,
@@ -75,6 +76,39 @@ def carry(sender: End, receiver: End, data: bytes) -> None:
     receiver.received(len(data))
 
 
+def test_a_handshake_gets_no_cause_from_what_happens_after_its_failure() -> None:
+    run = Run()
+    run.fault(1)
+    client = run.streams.connect(run.pods["a"], "10.0.0.1", 80, 100)
+    run.streams.handshake_dropped(100, Loss("cut", "ARP"))
+    run.at = 0.5
+    client.ended(0)
+    run.streams.handshake_dropped(100, Loss("in the same instant"))
+    run.at = 1
+    run.streams.handshake_dropped(100, Loss("the client's port is closed"))
+    assert run.lines()[-1] == (
+        "! waits for ARP, which was dropped (cut); dropped (in the same instant); "
+        "failed: the client stopped waiting"
+    )
+
+
+@pytest.mark.parametrize(("there_s", "back_s", "is_late"), [(0.1, 0.13, True), (0.1, 0.15, False)])
+def test_the_only_handshake_is_late_after_two_round_trips(
+    there_s: float, back_s: float, is_late: bool
+) -> None:
+    run = Run()
+    client = run.streams.connect(run.pods["a"], "10.0.0.1", 80, 100)
+    server = run.streams.accept(run.pods["db"], 100, 5000)
+    assert server is not None
+    run.at = 0.5
+    client.established()
+    for sender, receiver, transit_s in ((client, server, there_s), (server, client, back_s)):
+        sender.written(b"x")
+        run.at += transit_s
+        receiver.received(1)
+    assert any("connected 0.500s after" in entry.note for entry in run.entries()) is is_late
+
+
 def test_a_dropped_write_is_followed_across_the_wrap_of_sequence_numbers() -> None:
     run = Run()
     client, server = run.connect(first_seq=SEQ_MASK - 2)
@@ -85,8 +119,8 @@ def test_a_dropped_write_is_followed_across_the_wrap_of_sequence_numbers() -> No
     segment = Segment(3, 0, ACK, 0, b"late")
     for run.at in (1, 1.2, 1.6):
         client.transmitted(segment)
-        run.streams.data_dropped(3, 4, "cut")
-    run.streams.data_dropped(7, 4, "the drop of another connection")
+        run.streams.data_dropped(3, 4, Loss("cut"))
+    run.streams.data_dropped(7, 4, Loss("the drop of another connection"))
     run.timely("b", "early")
     run.at = 3
     server.received(3)
@@ -233,7 +267,7 @@ def test_the_decisive_messages_outlast_noise_and_the_limit_of_the_history() -> N
     noise(20)
     run.fault(2)
     late = run.send("a", "write 1")
-    late.add_drop("cut")
+    late.add_loss(Loss("cut"))
     noise(30)
     run.timely("b", "acquire")
     noise(30)
@@ -261,7 +295,7 @@ def test_a_flood_of_failures_leaves_room_for_another() -> None:
     run = Run()
     run.fault(100)
     for number in range(200):
-        run.send("a", "the commit" if number == 100 else f"ping {number}").add_drop("cut")
+        run.send("a", "the commit" if number == 100 else f"ping {number}").add_loss(Loss("cut"))
     assert "the commit" in {each.text for each in select(run.entries())}
 
 
@@ -279,7 +313,7 @@ def test_the_selection_fills_its_limit_and_prefers_an_overtaken_message() -> Non
     run.timely("b", "overtaker")
     run.deliver(late)
     for number in range(100):
-        run.send("b", word(number)).add_drop("cut")
+        run.send("b", word(number)).add_loss(Loss("cut"))
     chosen = [each.text for each in select(run.entries(), limit=8)]
     assert len(chosen) == 8
     assert chosen.count("write") == 2
@@ -289,7 +323,7 @@ def test_the_selection_fills_its_limit_and_prefers_an_overtaken_message() -> Non
 def test_many_faults_leave_room_for_messages() -> None:
     run = Run()
     run.fault(100)
-    run.send("a", "the commit").add_drop("cut")
+    run.send("a", "the commit").add_loss(Loss("cut"))
     for number in range(100):
         run.at += 0.1
         run.history.add_mark(run.at, f"fault: {word(number)}", begins_fault=True)
@@ -328,7 +362,7 @@ def test_a_cycle_keeps_its_exact_end_before_a_fault() -> None:
 def test_a_message_that_never_arrives_overtakes_nothing() -> None:
     run = Run()
     late = run.send("a", "first")
-    run.send("b", "second").add_drop("cut")
+    run.send("b", "second").add_loss(Loss("cut"))
     run.at = 1
     run.deliver(late)
     assert not any("OVERTAKEN" in line for line in run.lines())
@@ -368,7 +402,7 @@ def test_any_history_is_listed_causally_and_completely(actions: list[tuple[str, 
         elif action == "wait":
             run.at += choice / 100
         elif in_flight and action == "drop":
-            in_flight[choice % len(in_flight)].add_drop("cut")
+            in_flight[choice % len(in_flight)].add_loss(Loss("cut"))
         elif in_flight:
             run.deliver(in_flight.pop(choice % len(in_flight)))
     entries, messages = run.entries(), run.history.messages
