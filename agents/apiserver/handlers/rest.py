@@ -14,7 +14,7 @@ from podwire.agents.apiserver.protocol.negotiate import YAML, accepted, respond
 from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.registry.conversion import seen
 from podwire.agents.apiserver.registry.metallb_hooks import ambiguity_warnings
-from podwire.agents.apiserver.storage.lists import ListPages
+from podwire.agents.apiserver.storage.lists import ListPages, exact_revision
 from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.fielderrors import Text, dotted, invalid, required
@@ -82,18 +82,15 @@ class Rest:
         form = Form(call.resource, wanted, call.query, self.objects.now)
         selection = call.selection()
         revision = watch_stream.parse_revision(call.query)
-        match = call.query.get("resourceVersionMatch") or ""
-        if match and revision is None:
-            raise errors.invalid_options(
-                "ListOptions",
-                "resourceVersionMatch: Forbidden: "
-                "resourceVersionMatch is forbidden unless resourceVersion is provided",
-            )
+        exact = exact_revision(call.query, revision)
         if revision:
             await self._cache.reach(revision)
         await self._cache.fresh()
+        bucket = self.objects.bucket(call.resource)
+        if exact is not None:
+            bucket = bucket.at(exact)
         entries, metadata = await self._pages.page(
-            call.query, self.objects.bucket(call.resource), self._cache.revision, selection
+            call.query, bucket, exact or self._cache.revision, selection
         )
         await form.prepare(entries)
         body = await form.many(entries, metadata)

@@ -151,6 +151,17 @@ class Bucket:
             raise expired(f"too old resource version: {revision} ({self.oldest})")
         return [event for event in self.ring if event.revision > revision]
 
+    def at(self, revision: int) -> Bucket:
+        """A copy with the objects of an earlier revision; StatusError 410 as from ``since``."""
+        past = Bucket(revision)
+        past.entries = dict(self.entries)
+        for event in reversed(self.since(revision)):
+            if event.before is None:
+                del past.entries[event.last.key]
+            else:
+                past.entries[event.last.key] = event.before
+        return past
+
 
 class Cache:
     """All buckets and the revision they have reached."""

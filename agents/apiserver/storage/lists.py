@@ -1,4 +1,4 @@
-"""Pagination of lists with ``limit`` and ``continue``."""
+"""The options of lists: ``resourceVersionMatch``, and pages with ``limit`` and ``continue``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
 from podwire.agents.apiserver.storage.selection import select
-from podwire.emulator.kube.apimachinery.status import bad_request, expired
+from podwire.emulator.kube.apimachinery.status import bad_request, expired, invalid_options
 
 if TYPE_CHECKING:
     import random
@@ -25,6 +25,26 @@ _TOO_OLD = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
     "a new list without the continue parameter."
 )
+
+
+def exact_revision(query: Any, revision: int | None) -> int | None:
+    """The revision that a list must show, if it asks for exactly one.  StatusError 422."""
+    match = query.get("resourceVersionMatch")
+    if not match:
+        return None
+    forbidden = "Forbidden: resourceVersionMatch"
+    if revision is None:
+        problem = f"{forbidden} is forbidden unless resourceVersion is provided"
+    elif query.get("continue"):
+        problem = f"{forbidden} is forbidden when continue is provided"
+    elif match not in ("Exact", "NotOlderThan"):
+        supported = 'supported values: "Exact", "NotOlderThan", ""'
+        problem = f"Unsupported value: {json.dumps(match)}: {supported}"
+    elif match == "Exact" and revision == 0:
+        problem = f'{forbidden} "exact" is forbidden for resourceVersion "0"'
+    else:
+        return revision if match == "Exact" else None
+    raise invalid_options("ListOptions", f"resourceVersionMatch: {problem}")
 
 
 class ListPages:

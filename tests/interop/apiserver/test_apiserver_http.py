@@ -226,10 +226,31 @@ async def test_too_old_and_too_new_resource_versions_are_reported(client: Client
         written = await store.replace(key, value, revision)
     fresh = {"resourceVersion": str(written.revision), "resourceVersionMatch": "NotOlderThan"}
     assert (await client.json("GET", MAPS, params=fresh))[0] == 200
+    too_old = {"resourceVersion": "2", "resourceVersionMatch": "Exact"}
+    assert (await client.json("GET", MAPS, params=too_old))[0] == 410
     async with client.watch(MAPS, resourceVersion="2") as stream:
         kind, obj = await stream.next()
         assert (kind, obj["code"], obj["reason"]) == ("ERROR", 410, "Expired")
         assert obj["message"].startswith("too old resource version: 2 (")
+
+
+async def test_a_list_shows_exactly_an_earlier_revision(client: Client) -> None:
+    for name in ("changed", "deleted", "same"):
+        await client.put_map(name, n="1")
+    _, then = await client.json("GET", MAPS)
+    for name, value in (("changed", "2"), ("changed", "3"), ("added", "1"), ("added", "2")):
+        await client.put_map(name, n=value)
+    await client.json("DELETE", f"{MAPS}/deleted")
+    exact = {"resourceVersionMatch": "Exact"} | then["metadata"]
+    assert await client.json("GET", MAPS, params=exact) == (200, then)
+    for options, problem in (
+        ({"resourceVersion": "0"}, 'forbidden for resourceVersion "0"'),
+        ({"resourceVersion": ""}, "unless resourceVersion is provided"),
+        ({"resourceVersionMatch": "exact"}, 'Unsupported value: "exact"'),
+        ({"continue": "x"}, "when continue is provided"),
+    ):
+        code, status = await client.json("GET", MAPS, params=exact | options)
+        assert (code, problem in status["message"]) == (422, True), status
 
 
 async def test_a_watch_closes_cleanly_when_the_server_stops(tmp_path: Path) -> None:
