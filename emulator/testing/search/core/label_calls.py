@@ -21,7 +21,8 @@ def labels_in(module: ast.Module, test_name: str) -> Iterator[str]:
     definitions = {each.name: each for each in module.body if isinstance(each, _DEFINITIONS)}
     other_tests = [each for each in ast.walk(module) if _is_other_test(each, test_name)]
     of_others = _used_by([part for each in other_tests for part in ast.walk(each)], definitions)
-    rest = [each for each in module.body if each not in of_others or _is_test(each)]
+    test = definitions.get(test_name)
+    rest = [each for each in module.body if each is test or each not in of_others]
     own = {*rest, *_used_by(_parts_of(rest, test_name), definitions)}
     for node in _parts_of([each for each in module.body if each in own], test_name):
         match node:
@@ -29,12 +30,8 @@ def labels_in(module: ast.Module, test_name: str) -> Iterator[str]:
                 yield from _label_of(node)
 
 
-def _is_test(node: ast.AST) -> bool:
-    return isinstance(node, _FUNCTIONS) and node.name.startswith("test")
-
-
 def _is_other_test(node: ast.AST, test_name: str) -> bool:
-    return isinstance(node, _FUNCTIONS) and _is_test(node) and node.name != test_name
+    return isinstance(node, _FUNCTIONS) and node.name.startswith("test") and node.name != test_name
 
 
 def _parts_of(nodes: Iterable[ast.AST], test_name: str) -> Iterator[ast.AST]:

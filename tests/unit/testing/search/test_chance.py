@@ -109,6 +109,28 @@ def test_no_run_begins_after_the_budget(count: int, budget: Budget, runs: int) -
     assert oracle.trials.is_exhausted
 
 
+def test_a_candidate_keeps_its_passes_for_later_questions() -> None:
+    steps = faults(3)
+    simpler = (*steps[:2], steps[2]._replace(for_us=SECOND))
+    oracle = Oracle(lambda _: 0)
+    trials = Trials(steps, oracle.run_all, AMPLE, lambda: 0)
+    for _ in range(2):
+        assert trials.first_failing([simpler]) is None
+    assert oracle.tried == [simpler]
+    for _ in range(2):
+        assert trials.first_failing([(), steps[:2], simpler]) is None
+    assert Counter(oracle.tried) == {simpler: REPEATS, steps[:2]: REPEATS}
+
+
+def test_only_a_candidate_that_is_shorter_than_the_best_needs_no_confirmation() -> None:
+    steps = faults(3)
+    oracle = Oracle(lambda _: 1)
+    trials = Trials(steps, oracle.run_all, AMPLE, lambda: 0)
+    for candidate in (steps[:2], steps[1:]):
+        assert trials.first_failing([candidate]) == candidate
+    assert oracle.tried == [steps[:2], steps[1:], steps[1:]]
+
+
 def test_a_long_test_gets_more_time() -> None:
     assert Budget.for_runs_of(1) == Budget.for_runs_of(10) == Budget(60, 90)
     assert Budget.for_runs_of(60).seconds == 360

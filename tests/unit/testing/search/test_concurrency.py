@@ -12,6 +12,7 @@ from podwire.emulator.testing.search.core.concurrency import (
     MAX_RUNS,
     Resources,
     Usage,
+    fewer_others,
     may_start,
     run_limit,
 )
@@ -48,6 +49,14 @@ def test_the_limit_follows_cpu_time_and_memory(
     usage: Usage, resources: Resources, limit: int
 ) -> None:
     assert run_limit(usage, resources) == limit
+
+
+def test_usage_adds_times_and_keeps_peaks() -> None:
+    assert Usage(1, 2, 30, 0.1).plus(Usage(4, 5, 10, 0.3)) == Usage(5, 7, 30, 0.3)
+
+
+def test_a_starved_run_is_repeated_with_half_as_many_others() -> None:
+    assert [*map(fewer_others, (0, 1, 2, 7))] == [0, 0, 1, 3]
 
 
 def test_starts_are_staggered_and_wait_for_an_idle_cpu() -> None:

@@ -19,14 +19,15 @@ other(x, "no"); podwire.other(x, "no"); wrapper(podwire.sometimes(x, "nested"));
 
 def test_labels_are_found_except_in_other_tests() -> None:
     source = """
-def handler(): sometimes(x, "not named in this file")
+def handler(): sometimes(x, "not named in this file"); helper()
+def helper(): sometimes(x, "not named by a test"); handler()
 async def test_this(): sometimes(True, "own")
 async def test_other(): sometimes(True, "other"); test_this()
 class TestMore:
     def helper(self): sometimes(True, "method")
     def test_more(self): sometimes(True, "other")
 """
-    assert labels(source) == ["not named in this file", "own", "method"]
+    assert labels(source) == ["not named in this file", "not named by a test", "own", "method"]
 
 
 def test_what_only_other_tests_use_is_omitted() -> None:

@@ -133,6 +133,11 @@ def test_shards_that_are_divided_differently_do_all_runs_once() -> None:
     assert len({shard.own_seed(1000) for shard in shards}) == len(shards)
 
 
+def test_a_shards_seeds_have_its_remainder_and_its_name_counts_from_one() -> None:
+    assert [Shard(1, 3).own_seed(seed) for seed in range(8, 13)] == [7, 10, 10, 10, 13]
+    assert str(Shard(1, 3)) == "2/3"
+
+
 def test_a_shard_without_runs_does_not_claim_any() -> None:
     result, _ = search(Pool(), Extent(0, 2, shard=Shard(2, 3)))
     assert "the other shards have all runs" in result.summary
