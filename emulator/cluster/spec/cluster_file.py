@@ -449,7 +449,13 @@ def _network(
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
     fields = Fields({"type": value} if isinstance(value, str) else value, "network")
     in_file = fields.text("type", networks.DEFAULT)
-    kind = networks.find(options.network or in_file)
+    name: object = options.network or in_file
+    if not isinstance(name, str):
+        raise UsageError(
+            f"network: expected a name such as 'calico', got {name!r}; a network's fields belong "
+            "in a cluster file"
+        )
+    kind = networks.find(name)
     for version in families:
         if version not in kind.families:
             raise UsageError(

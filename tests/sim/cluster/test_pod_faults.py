@@ -275,6 +275,15 @@ async def test_strings_are_not_read_as_true(podwire_cluster):
         podwire_cluster.cut("node-0", one_way="no")
 
 
+def test_the_argument_network_is_only_a_name():
+    async def start():
+        async with podwire.Cluster(network={"type": "gossip"}, time="virtual"):
+            pass
+
+    with pytest.raises(podwire.UsageError, match="fields belong in a cluster file"):
+        podwire.run(start, time="virtual")
+
+
 @virtual
 async def test_a_finished_pod_cannot_crash(podwire_cluster):
     container = {"name": "main", "image": "busybox", "command": ["true"]}
