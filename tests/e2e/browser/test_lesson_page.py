@@ -320,6 +320,24 @@ async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Ser
     assert page.errors == []
 
 
+async def test_leaving_the_page_needs_a_confirmation_while_the_editor_has_changes(
+    page: Page, server: Server
+) -> None:
+    server.replaced["worker.js"] = """onmessage = ({ data }) => {
+      if (data.type !== "start") return;
+      postMessage({ type: "ready" });
+      postMessage({ type: "edit", name: "web.yaml", text: "a" });
+    };"""
+    may_leave = "dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+    await page.go(f"{server.url}#overlay")
+    await page.until("document.querySelector('.editor textarea')")
+    assert await page.evaluate(may_leave)
+    await page.type(".editor textarea", "b")
+    assert not await page.evaluate(may_leave)
+    await page.click(".editor button", "Cancel")
+    await page.until(may_leave)
+
+
 async def test_a_tab_warns_when_another_replaces_its_session(page: Page, server: Server) -> None:
     server.replaced["worker.js"] = """onmessage = ({ data }) => {
       if (data.type !== "start") return;

@@ -64,12 +64,15 @@ export function openEditor({ name, text }, onClose) {
       { id: value, class: value === "save" && "main", onclick: () => dialog.close(value) },
       title,
     );
-  const onclose = () => {
+  const protectChanges = (event) => field.value !== text && event.preventDefault();
+  const remove = () => {
+    removeEventListener("beforeunload", protectChanges);
     dialog.remove();
+  };
+  const onclose = () => {
+    remove();
     onClose(dialog.returnValue === "save" ? field.value : null);
   };
-  // Outside the text, Escape cancels unless that would lose changes.
-  const oncancel = (event) => field.value !== text && event.preventDefault();
   const buttons = h(
     "div",
     { class: "controls" },
@@ -79,12 +82,14 @@ export function openEditor({ name, text }, onClose) {
   );
   const dialog = h(
     "dialog",
-    { class: "editor", "aria-label": "Editor", onclose, oncancel },
+    // Outside the text, Escape cancels unless that would lose changes.
+    { class: "editor", "aria-label": "Editor", onclose, oncancel: protectChanges },
     h("h2", {}, name),
     field,
     buttons,
   );
   document.body.append(dialog);
   dialog.showModal();
-  return () => dialog.remove();
+  addEventListener("beforeunload", protectChanges);
+  return remove;
 }
