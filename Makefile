@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
-  rest-concurrent rest-suite rest-builds rest-serial \
+  rest-concurrent rest-suite rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
   differential conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
@@ -103,6 +103,8 @@ test-all: setup
 
 # Everything that the gate leaves out.  .ci/install-peers installs the programs that it needs.
 SUITE = tests examples
+SIMULATIONS = tests/sim
+REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(GATE))
 # test-compiled repeats the packet tests after minutes of compiling, so only a thorough run has it.
 REST_BUILDS = test-compose test-lowest dashboard-types \
   $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled)
@@ -110,14 +112,19 @@ test-rest: setup
 	@$(STEPS) --jobs 1 rest-concurrent rest-serial
 
 rest-concurrent:
-	@$(CONCURRENT_STEPS) rest-suite rest-builds
+	@$(CONCURRENT_STEPS) rest-suite rest-background
 
 # Two workers for each CPU, because many of these tests wait for timers.
 rest-suite: setup
-	$(PYTEST) $(call workers,$(CPUS) * 2) -m "not serial" $(addprefix --ignore=,$(GATE)) $(SUITE)
+	$(REST_PYTEST) $(call workers,$(CPUS) * 2) --ignore=$(SIMULATIONS) $(SUITE)
 
-rest-builds:
-	@$(STEPS) --jobs 1 $(REST_BUILDS)
+rest-background:
+	@$(STEPS) --jobs 1 $(REST_BUILDS) rest-simulations
+
+# Tests in virtual time never wait.  With a low priority, they use the CPU time that the others
+# leave, so they need a longer timeout.
+rest-simulations: setup
+	PYTEST_TIMEOUT=900 nice -n 5 $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS)
 
 # The tests that measure time run while nothing else does.
 rest-serial: setup

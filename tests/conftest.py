@@ -23,9 +23,6 @@ if TYPE_CHECKING:
 # What `make unit` runs: a process that a test starts takes longer than most tests.
 ONE_PROCESS = ("unit", "property", "sim")
 STARTS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.exec", "os.system"}
-# The part of a run in which those tests start.  Before it, `make test-rest` uses the CPUs for its
-# builds.  It extends past the other tests, so that the run does not end with a wait.
-CPU_BOUND_POSITIONS = (0.35, 1.15)
 
 # No deadlines, because a busy host is not a failure.  The same code gets the same examples each
 # time.
@@ -136,24 +133,6 @@ def _collect_garbage() -> Iterator[None]:
     yield
     gc.collect()
     gc.freeze()
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mix CPU-bound files with those that wait for processes, so that no CPU is idle.
-
-    Each file gets a position; those that wait are spread from 0 to 1.
-    """
-    computes = tuple(f"tests/{room}/" for room in ONE_PROCESS)
-    files = sorted({item.nodeid.partition("::")[0] for item in items})
-    waiting = [file for file in files if not file.startswith(computes)]
-    computing = [file for file in files if file.startswith(computes)]
-    positions = {file: index / len(waiting) for index, file in enumerate(waiting)}
-    first, last = CPU_BOUND_POSITIONS
-    for index, file in enumerate(computing):
-        positions[file] = first + (last - first) * index / len(computing)
-    ranks = {file: rank for rank, file in enumerate(sorted(files, key=positions.__getitem__))}
-    items.sort(key=lambda item: ranks[item.nodeid.partition("::")[0]])
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -22,7 +22,12 @@ pytestmark = [
 ]
 
 GATE_FILES: Final = ("tests/unit/test_a.py", "tests/property/test_b.py", "tests/e2e/test_gate.py")
-REST_FILES: Final = ("tests/e2e/test_rest.py", "tests/new_tier/test_c.py", "examples/test_d.py")
+REST_FILES: Final = (
+    "tests/e2e/test_rest.py",
+    "tests/new_tier/test_c.py",
+    "examples/test_d.py",
+    "tests/sim/test_e.py",
+)
 RECORDS = """
 def record(name):
     with open("ran", "a") as file:
@@ -78,11 +83,11 @@ def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
     assert code == 0, out
     ran = (tmp_path / "ran").read_text().splitlines()
     assert sorted(ran[:3]) == sorted(f"{name} concurrent" for name in GATE_FILES)
-    assert sorted(ran[3:6]) == sorted(f"{name} concurrent" for name in REST_FILES)
-    assert sorted(ran[6:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
+    assert sorted(ran[3:7]) == sorted(f"{name} concurrent" for name in REST_FILES)
+    assert sorted(ran[7:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
 
 
-@pytest.mark.thorough("dead*", "serial")
+@pytest.mark.thorough("dead*", "serial", "simulation")
 @pytest.mark.parametrize(
     ("target", "file", "test"),
     [
@@ -90,8 +95,9 @@ def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
         ("test", GATE_FILES[2], "def test_needs_a_peer(): assert os.system('make -v') == 0"),
         ("test-rest", REST_FILES[0], "def test_exits(): os._exit(0)"),
         ("test-rest", REST_FILES[0], "@pytest.mark.serial\ndef test_serial(): assert False"),
+        ("test-rest", REST_FILES[3], "def test_simulation(): assert False"),
     ],
-    ids=["flaky", "host program in the gate", "dead worker", "serial"],
+    ids=["flaky", "host program in the gate", "dead worker", "serial", "simulation"],
 )
 def test_a_failed_test_fails_the_target(tmp_path: Path, target: str, file: str, test: str) -> None:
     code, out = make(tmp_path, {file: test}, target)
