@@ -55,7 +55,7 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 GATE_CHECKS = lint python-types contracts docs
 GATE_UNIT = tests/unit tests/property
 # About half of their running time.
-GATE_UNIT_FIRST = tests/unit/agents tests/unit/userland
+GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
 GATE_CLUSTERS = \
