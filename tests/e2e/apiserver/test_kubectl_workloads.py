@@ -379,7 +379,7 @@ def test_a_cronjob_creates_jobs(cluster: Podwire) -> None:
 
 
 def test_an_autoscaler_follows_the_load(cluster: Podwire) -> None:
-    """The walkthrough of Kubernetes' documentation, with a lower goal for busy machines."""
+    """The walkthrough of Kubernetes' documentation, with less load and a lower goal."""
     container = {
         "name": "php-apache",
         "image": "registry.k8s.io/hpa-example",
@@ -398,7 +398,7 @@ def test_an_autoscaler_follows_the_load(cluster: Podwire) -> None:
     cluster.kubectl("expose", "deployment", "php-apache", "--port=80")
     cluster.kubectl("rollout", "status", "deploy/php-apache", "--timeout=60s")
     address = cluster.get("svc", "php-apache")["spec"]["clusterIP"]
-    loop = f"while sleep 0.01; do wget -q -O- http://{address}; done"
+    loop = f"while sleep 0.15; do wget -q -O- http://{address}; done"
     cluster.kubectl("run", "load", "--image=busybox", "--restart=Never", "--", "sh", "-c", loop)
 
     def thousandths() -> int:
