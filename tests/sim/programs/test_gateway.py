@@ -103,7 +103,8 @@ async def test_a_gateway_routes_filters_and_terminates_tls(podwire_cluster: Clus
     assert moved == (301, "https://a.test/moved?x=1")
     assert await fetch(cluster, f"http://{ip}/shopping") == (404, None)
     assert await fetch(cluster, f"http://{ip}/idle") == (503, None)
-    codes = [(await fetch(cluster, f"http://{ip}/split"))[0] for _ in range(200)]
+    async with cluster.session():  # otherwise each request would start a client pod
+        codes = [(await fetch(cluster, f"http://{ip}/split"))[0] for _ in range(200)]
     assert {*codes} == {200, 500}
     assert 32 <= codes.count(500) <= 68, "a quarter, within three standard deviations"
     for name, wanted in (("a.b.wild.test", "wild.test"), ("wild.test", "plain.test")):
