@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
+
+from tests.support.apiserver import api_reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,13 +28,19 @@ def resources(kubectl: Kubectl) -> list[str]:
     return sorted(kubectl("api-resources", "--verbs=list", "-o", "name").split())
 
 
-def api(kubectl: Kubectl) -> dict[str, dict[str, Any]]:
+def api(kubeconfig: str) -> dict[str, dict[str, Any]]:
     """Every resource of every API version, with lists joined to one string."""
-    groups = json.loads(kubectl("get", "--raw", "/apis"))["groups"]
+
+    def get(path: str) -> Any:
+        status, body = api_reader.read(kubeconfig, path)
+        assert status == HTTPStatus.OK, (path, body)
+        return body
+
+    groups = get("/apis")["groups"]
     versions = [f"/apis/{each['groupVersion']}" for group in groups for each in group["versions"]]
     found = {}
     for path in ("/api/v1", *versions):
-        for resource in json.loads(kubectl("get", "--raw", path))["resources"]:
+        for resource in get(path)["resources"]:
             found[f"{path}/{resource['name']}"] = {
                 key: " ".join(sorted(part)) if isinstance(part, list) else part
                 for key, part in resource.items()

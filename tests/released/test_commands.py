@@ -7,7 +7,7 @@ import shlex
 import signal
 import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -44,10 +44,10 @@ done 3<"$1"
 class Running:
     """A running cluster on which the commands of a file are run."""
 
-    def __init__(self, checkout: Checkout, commands: Path, kubectl: Any) -> None:
+    def __init__(self, checkout: Checkout, commands: Path, kubeconfig: str) -> None:
         self.checkout = checkout
         self.commands = commands
-        self.kubectl = kubectl
+        self.kubeconfig = kubeconfig
         self.status = json.loads(checkout.podwire("status", "-o", "json"))
 
     def recorded(self, name: str) -> Iterator[Path]:
@@ -67,8 +67,8 @@ def running(
     program.write_text(f'#!/bin/sh\nexec {shlex.join(checkout.argv())} "$@"\n')
     program.chmod(0o755)
     checkout.env["PATH"] = f"{checkout.room}:{checkout.env['PATH']}"
-    with cluster(checkout, *FLAGS[network]) as kubectl:
-        yield Running(checkout, commands, kubectl)
+    with cluster(checkout, *FLAGS[network]) as kubeconfig:
+        yield Running(checkout, commands, kubeconfig)
 
 
 def test_json_output_has_every_field(running: Running) -> None:
@@ -104,7 +104,7 @@ def test_ctrl_c_is_130(running: Running, words: tuple[str, ...]) -> None:
 
 
 def test_the_api_server_offers_every_resource(running: Running) -> None:
-    now = api(running.kubectl)
+    now = api(running.kubeconfig)
     for file in running.recorded("api.json"):
         before = json.loads(file.read_text())
         if running.status["network"] == "flannel":

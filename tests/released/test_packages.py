@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 from pathlib import Path
@@ -25,7 +26,8 @@ def product(request: pytest.FixtureRequest, tmp_path: Path) -> Checkout:
 
 
 def test_its_entry_points_work_in_a_cluster(product: Checkout) -> None:
-    with cluster(product, "--network", "static", "--nodes", "2") as kubectl:
+    with cluster(product, "--network", "static", "--nodes", "2") as kubeconfig:
+        kubectl = functools.partial(product.run, "kubectl", "--kubeconfig", kubeconfig)
         assert product.podwire("staticctl", "network") == "static\n"
         placed = '{"spec": {"nodeName": "node-1"}}'
         kubectl("run", "fortune", "--image=acme/fortune", "--overrides", placed)

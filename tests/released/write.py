@@ -46,7 +46,6 @@ from tests.support.programs import image_archives as archives
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from tests.released.kube_objects import Kubectl
     from tests.support.machines import Host
 
 INPUTS = Path(__file__).parent / "inputs"
@@ -244,9 +243,9 @@ def write_interface(checkout: Checkout, folder: Path) -> None:
     exported = checkout.run(sys.executable, "-P", str(INPUTS.with_name("exported_names.py")))
     (folder / "exported-names.txt").write_text(exported)
     write_json(folder / "reach/outputs.json", reach_outputs(checkout, folder / "reach"), levels=3)
-    with cluster(checkout, *RACKS) as kubectl:
+    with cluster(checkout, *RACKS) as kubeconfig:
         write_json(folder / "json-fields.json", json_outputs(checkout))
-        write_json(folder / "api.json", api(kubectl), levels=1)
+        write_json(folder / "api.json", api(kubeconfig), levels=1)
     fail_scenario(checkout, folder / "replay")
     (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
     shutil.copy(replay, folder / "replay/replay.yaml")
@@ -292,12 +291,11 @@ def fail_scenario(checkout: Checkout, folder: Path, *options: str) -> str:
 
 
 @contextlib.contextmanager
-def cluster(checkout: Checkout, *flags: str) -> Iterator[Kubectl]:
-    """Run a whole cluster of the checkout; yields its kubectl."""
+def cluster(checkout: Checkout, *flags: str) -> Iterator[str]:
+    """Run a whole cluster of the checkout; yields the path of its kubeconfig."""
     checkout.podwire("up", *flags, "--detach")
     try:
-        kubeconfig = checkout.podwire("kubeconfig").strip()
-        yield functools.partial(checkout.run, "kubectl", "--kubeconfig", kubeconfig)
+        yield checkout.podwire("kubeconfig").strip()
     finally:
         checkout.podwire("down")
 
