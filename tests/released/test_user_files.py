@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.learn import lesson
+from podwire.emulator.learn import lesson, verification
 from podwire.emulator.testing.search.replay_file import read_replay
 from tests.released.checkout import THIS, Checkout
 from tests.released.write import fail_scenario
 
 HERE = Path(__file__).parent
 LESSONS = sorted(HERE.glob("interface-*/lessons/*.yaml"))
+DOCUMENTED_LESSON = HERE / "interface-3/lessons/forwarding.yaml"
 REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
 # The faults of each replay file, as a report prints them.
 SCHEDULE = """\
@@ -35,9 +36,18 @@ def test_a_lesson_is_read(file: Path) -> None:
     assert lesson.parse(file.read_text(), file.name).checks
 
 
-def test_the_documented_lesson_can_be_solved(tmp_path: Path) -> None:
-    file = HERE / "interface-3/lessons/forwarding.yaml"
-    Checkout(THIS, tmp_path).podwire("learn", "verify", str(file))
+def test_the_documented_lesson_can_be_solved(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(verification, "LESSON_MINUTES", 0.25)
+    documented = lesson.parse(DOCUMENTED_LESSON.read_text(), DOCUMENTED_LESSON.name)
+    reported: list[str] = []
+    verification.verify(documented, lambda line, *_: reported.append(line))
+    assert "the checks pass after the solution" in reported
+
+
+@pytest.mark.thorough
+def test_the_documented_lesson_passes_learn_verify(tmp_path: Path) -> None:
+    """The command also waits for ten minutes, and tries the general tricks."""
+    Checkout(THIS, tmp_path).podwire("learn", "verify", str(DOCUMENTED_LESSON))
 
 
 @pytest.mark.parametrize("file", REPLAYS, ids=name_of)
