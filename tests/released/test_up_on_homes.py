@@ -79,6 +79,7 @@ def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) 
     "cluster-1-db2d9a8f-calico",
     "cluster-1-db2d9a8f-flannel",
     "cluster-1-db2d9a8f-gossip",
+    "cluster-1-e2a90e0b-flannel-dual",
 )
 @pytest.mark.parametrize("folder", ALL_HOMES)
 def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:

@@ -207,7 +207,7 @@ sys.exit(main())
 """
 
 
-@pytest.mark.thorough("2", "3")
+@pytest.mark.thorough("1", "2", "3")
 @pytest.mark.skipif(os.geteuid() != 0, reason="root has no limit, and only root can be others")
 @pytest.mark.parametrize("processes", [1, 2, 3, 5])
 def test_a_process_limit_that_is_too_low_is_reported_immediately(processes: int) -> None:

@@ -114,6 +114,7 @@ def test_a_run_that_does_not_use_it_is_unchanged(tmp_path: Path) -> None:
     assert "1 failed, 2 passed, 1 skipped in" in out
 
 
+@pytest.mark.thorough  # tests/lowest/run has it in every run
 def test_the_fixtures_work_without_other_plugins(tmp_path: Path) -> None:
     (tmp_path / "test_user.py").write_text(USER)
     out = run_pytest(tmp_path)
@@ -122,6 +123,7 @@ def test_the_fixtures_work_without_other_plugins(tmp_path: Path) -> None:
     assert "- podwire: " in out
 
 
+@pytest.mark.thorough  # tests/lowest/run has it in every run
 def test_a_search_in_real_time_reports_a_failed_run(tmp_path: Path) -> None:
     (tmp_path / "test_search.py").write_text(SEARCH)
     out = run_pytest(tmp_path)

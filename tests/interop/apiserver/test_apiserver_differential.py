@@ -308,6 +308,7 @@ def test_version(servers: Servers) -> None:
     assert [ours[key] for key in numbers] == [real[key] for key in numbers]
 
 
+@pytest.mark.thorough("ipv6")
 def test_the_default_range_and_its_first_address(family_servers: Servers) -> None:
     def essence(obj: dict[str, Any]) -> list[Any]:
         conditions = obj.get("status", {}).get("conditions", ())
@@ -334,6 +335,7 @@ def service_with(
     return {"metadata": {"name": NAME}, "spec": {key: spec[key] for key in spec if spec[key]}}
 
 
+@pytest.mark.thorough("ipv6")
 def test_ip_families_of_new_services(family_servers: Servers) -> None:
     services = [service_with(*each) for each in itertools.product(POLICIES, FAMILIES, CLUSTER_IPS)]
     for policy, families in itertools.product(POLICIES, FAMILIES):
@@ -344,6 +346,7 @@ def test_ip_families_of_new_services(family_servers: Servers) -> None:
     assert {spec: each for spec, each in found.items() if each} == {}
 
 
+@pytest.mark.thorough("ipv6-*")
 @pytest.mark.parametrize("policy", ["SingleStack", "PreferDualStack"])
 @pytest.mark.parametrize("is_headless", [False, True], ids=["addressed", "headless"])
 def test_changes_of_ip_families(family_servers: Servers, policy: str, is_headless: bool) -> None:

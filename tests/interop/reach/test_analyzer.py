@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 
-@pytest.mark.thorough("2", "3", "4", "5")
+@pytest.mark.thorough("1", "2", "3", "4", "5")
 @pytest.mark.parametrize("seed", range(int(os.environ.get("PODWIRE_TEST_REACH_SETS", "6"))))
 def test_random_policies_give_the_analyzers_connections(seed: int, tmp_path: Path) -> None:
     path = tmp_path / "input.yaml"

@@ -63,6 +63,7 @@ def test_every_state_is_legible_with_3_8_and_30_nodes(name: str) -> None:
                 assert any(each.startswith("Dropped: ") for each in shown)
 
 
+@pytest.mark.thorough("*-weave-3")
 @pytest.mark.parametrize("name", ["gossip-3", "weave-3"])
 @pytest.mark.parametrize("nodes", [3, 8, 30])
 def test_a_detour_joins_its_relay_with_both_ends(name: str, nodes: int) -> None:
