@@ -20,6 +20,7 @@ from podwire.emulator.testing.plugin.search_options import (
     options_of,
 )
 from podwire.emulator.testing.plugin.spreading import id_of_test, part_of
+from podwire.emulator.testing.search.core.label_calls import SearchedTest
 from podwire.emulator.testing.search.core.shards import Shard
 from podwire.emulator.testing.search.explorer import VIRTUAL_TIME, explore
 from podwire.emulator.testing.search.extent import Extent
@@ -113,7 +114,7 @@ def _check_own_files(item: pytest.Item, paths: Sequence[str]) -> None:
 
 def search(item: pytest.Function, settings: Settings, pool: Pool, mode: Mode) -> Result:
     """Search in either kind of time, as the marker and the options say, and record the summary."""
-    tally = Tally(item.module.__file__, item.originalname)
+    tally = Tally(item.module.__file__, _searched_test(item))
     recorder = _Recorder(item, settings, tally)
     progress = functools.partial(_show_progress, item.config)
     limit_s = settings.options.get("time_limit")
@@ -130,6 +131,12 @@ def search(item: pytest.Function, settings: Settings, pool: Pool, mode: Mode) ->
     item.user_properties.append(("podwire_explore", result.summary))
     recorder.publish("passed", failure="" if result.run is None else result.summary)
     return result
+
+
+def _searched_test(item: pytest.Function) -> SearchedTest:
+    classes = [each.obj for each in item.listchain() if isinstance(each, pytest.Class)]
+    names = frozenset(base.__name__ for each in classes for base in each.__mro__)
+    return SearchedTest(item.originalname, names)
 
 
 def _extent_of(item: pytest.Item, settings: Settings) -> Extent:

@@ -16,6 +16,7 @@ from podwire.emulator.testing.search.workers import Died
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.testing.search.core.label_calls import SearchedTest
     from podwire.emulator.testing.search.core.reactor import CodeLocation
     from podwire.emulator.testing.search.runs import Outcome
 
@@ -26,10 +27,10 @@ MAX_LABELS: Final = 10_000
 class Tally:
     """Collects the outcomes of a search; the run without faults must be added first."""
 
-    def __init__(self, file: str, test_name: str) -> None:
-        """``file`` is the path of the module that has the test function ``test_name``."""
+    def __init__(self, file: str, test: SearchedTest) -> None:
+        """``file`` is the path of the module that has the test."""
         self._file = file
-        self._test_name = test_name
+        self._test = test
         # The labels in the source of each file that has been read.
         self._written: dict[str, list[str]] = {}
         # Called after each run.
@@ -127,5 +128,5 @@ class Tally:
             self._written[file] = []
             with contextlib.suppress(OSError, SyntaxError, ValueError):  # generated code
                 tree = ast.parse(Path(file).read_bytes())
-                self._written[file] += labels_in(tree, self._test_name)
+                self._written[file] += labels_in(tree, self._test)
         return [label for file in files for label in self._written[file]]

@@ -2,11 +2,11 @@
 
 import ast
 
-from podwire.emulator.testing.search.core.label_calls import labels_in
+from podwire.emulator.testing.search.core.label_calls import SearchedTest, labels_in
 
 
-def labels(source: str) -> list[str]:
-    return [*labels_in(ast.parse(source), "test_this")]
+def labels(source: str, *classes: str) -> list[str]:
+    return [*labels_in(ast.parse(source), SearchedTest("test_this", frozenset(classes)))]
 
 
 def test_only_literal_strings_in_the_place_of_the_label_are_labels() -> None:
@@ -23,11 +23,34 @@ def handler(): sometimes(x, "not named in this file"); helper()
 def helper(): sometimes(x, "not named by a test"); handler()
 async def test_this(): sometimes(True, "own")
 async def test_other(): sometimes(True, "other"); test_this()
-class TestMore:
-    def helper(self): sometimes(True, "method")
-    def test_more(self): sometimes(True, "other")
 """
-    assert labels(source) == ["not named in this file", "not named by a test", "own", "method"]
+    assert labels(source) == ["not named in this file", "not named by a test", "own"]
+
+
+def test_an_alias_of_the_function_is_recognized() -> None:
+    source = "from podwire import run as go, sometimes as st; st(x, 'yes'); go(x, 'no')"
+    assert labels(source) == ["yes"]
+
+
+def test_a_class_of_tests_belongs_to_its_own_tests() -> None:
+    source = """
+def test_this(): sometimes(x, "function")
+class TestBase:
+    def helper(self): sometimes(x, "inherited")
+    def test_other(self): sometimes(x, "no")
+class TestOne(TestBase):
+    def test_this(self): sometimes(x, "one")
+class TestTwo:
+    def test_this(self): sometimes(x, "two")
+class Tester:
+    def run(self): sometimes(x, "has no tests")
+class Pool:
+    def get(self): sometimes(x, "is not collected")
+    def test_connection(self): pass
+"""
+    common = ["has no tests", "is not collected"]
+    assert labels(source) == ["function", *common]
+    assert labels(source, "TestOne", "TestBase") == ["inherited", "one", *common]
 
 
 def test_what_only_other_tests_use_is_omitted() -> None:

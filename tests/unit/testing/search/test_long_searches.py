@@ -13,6 +13,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.plugin.search_options import read_budget_s, read_seed, read_shard
 from podwire.emulator.testing.search import backlog, explorer, summary
 from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
+from podwire.emulator.testing.search.core.label_calls import SearchedTest
 from podwire.emulator.testing.search.core.shards import Shard
 from podwire.emulator.testing.search.core.steps import Step
 from podwire.emulator.testing.search.extent import Extent
@@ -69,7 +70,7 @@ def search(pool: Any, extent: Extent, *, suspects: bool = False) -> tuple[Result
         pool.now += 1000
         return found._replace(summary=f"{found.summary} Shrunk.", suspects_leftovers=suspects)
 
-    tally = Tally("missing.py", "test_it")
+    tally = Tally("missing.py", SearchedTest("test_it"))
     mode = explorer.VIRTUAL_TIME._replace(conclude=conclude)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(explorer, "time", pool)
