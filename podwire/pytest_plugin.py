@@ -46,7 +46,7 @@ _FRAMEWORKS: Final = ("asyncio", "anyio", "trio")
 
 
 class _State:
-    """What the plugin records about one test, or (``pool``, ``wider_fixtures``) about all."""
+    """What the plugin records about one test, or about the whole run."""
 
     cluster: Cluster | None = None
     failed = False
@@ -61,6 +61,7 @@ class _State:
     has_own_cluster = False
     # The definitions of the fixtures with a wider scope than a test that have been set up.
     wider_fixtures: frozenset[Any] = frozenset()
+    has_searches = False
 
 
 def _state(owner: pytest.Item | pytest.Config) -> _State:
@@ -87,7 +88,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Select the test of ``--podwire-replay``."""
+    """Note whether any test is a search, and select the test of ``--podwire-replay``."""
+    markers = (marker for item in items for marker in item.iter_markers("podwire"))
+    _state(config).has_searches = any("explore" in marker.kwargs for marker in markers)
     if config.getoption("--podwire-replay") is not None:
         from podwire.emulator.testing.plugin.replay import select
 
@@ -195,7 +198,13 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
     if fixturedef.scope != "function":
         _state(request.config).wider_fixtures |= {fixturedef}
     _observe_teardown(request)
-    with virtual.fixtures.intercept(fixturedef, request) if virtual else contextlib.nullcontext():
+    with contextlib.ExitStack() as stack:
+        if virtual is not None:
+            stack.enter_context(virtual.fixtures.intercept(fixturedef, request))
+        if _state(request.config).has_searches:
+            from podwire.emulator.testing.plugin.fixture_labels import recording
+
+            stack.enter_context(recording(fixturedef))
         yield
     if fixturedef.argname == "event_loop" and _uses_cluster(request.node):
         request.addfinalizer(functools.partial(_drain_loop, fixturedef.cached_result))

@@ -11,6 +11,7 @@ import pytest
 
 from podwire.emulator.testing.instances.errors import failure_of, warn
 from podwire.emulator.testing.plugin import long_searches
+from podwire.emulator.testing.plugin.fixture_labels import labels_of
 from podwire.emulator.testing.plugin.forks import NO_REPLAY, forks_of, prepare
 from podwire.emulator.testing.plugin.regression import replay_files, run_with_schedules
 from podwire.emulator.testing.plugin.replay import files_of_marker, plan_of, replay_of
@@ -114,7 +115,7 @@ def _check_own_files(item: pytest.Item, paths: Sequence[str]) -> None:
 
 def search(item: pytest.Function, settings: Settings, pool: Pool, mode: Mode) -> Result:
     """Search in either kind of time, as the marker and the options say, and record the summary."""
-    tally = Tally(item.module.__file__, _searched_test(item))
+    tally = Tally(item.module.__file__, _searched_test(item), labels_of(item))
     recorder = _Recorder(item, settings, tally)
     progress = functools.partial(_show_progress, item.config)
     limit_s = settings.options.get("time_limit")

@@ -14,7 +14,7 @@ from podwire.emulator.testing.search.core.label_calls import labels_in
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from podwire.emulator.testing.search.core.label_calls import SearchedTest
     from podwire.emulator.testing.search.core.reactor import CodeLocation
@@ -27,8 +27,9 @@ MAX_LABELS: Final = 10_000
 class Tally:
     """Collects the outcomes of a search; the run without faults must be added first."""
 
-    def __init__(self, file: str, test: SearchedTest) -> None:
-        """``file`` is the path of the module that has the test."""
+    def __init__(self, file: str, test: SearchedTest, shared_labels: Mapping[str, bool]) -> None:
+        """``file`` is the test's module; ``shared_labels`` are those of the setup of all runs."""
+        self._shared_labels = shared_labels
         self._file = file
         self._test = test
         # The labels in the source of each file that has been read.
@@ -78,9 +79,10 @@ class Tally:
         self.faults.update(step.fault for step in outcome.injected)
         # A label of ``sometimes`` is a site with the line number 0.
         self._lines.update((file, line) for file, line in outcome.reached if line)
-        for label, is_true in outcome.labels.items():
+        for label in {**self._shared_labels, **outcome.labels}:
             if label in self._labels or len(self._labels) < MAX_LABELS:
-                self._labels[label] += is_true
+                is_true = self._shared_labels.get(label) or outcome.labels.get(label)
+                self._labels[label] += bool(is_true)
 
     def runs(self) -> dict[str, int]:
         """Return the number of runs with faults, by their result."""

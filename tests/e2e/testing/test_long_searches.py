@@ -133,14 +133,28 @@ def test_the_budget_replaces_the_markers_number_and_spares_shrinking(tmp_path: P
     assert "runs: 3 passed" in run_pytest(tmp_path, files, *options)[1]
 
 
-def test_a_search_that_misses_an_expected_failure_shows_its_runs(tmp_path: Path) -> None:
+def test_a_search_that_misses_an_expected_failure_shows_its_runs_and_labels(tmp_path: Path) -> None:
     source = f"""{HEADER}
-    @pytest.mark.xfail(strict=True)
-    async def test_it(podwire_cluster): pass
+    @pytest.fixture(scope="module")
+    def wide(): podwire.sometimes(True, "wide")
+
+    @pytest.fixture
+    def narrow():
+        podwire.sometimes(True, "narrow")
+        podwire.sometimes(False, "false")
+
+    def test_first(wide): pass
+
+    class TestIt:
+        @pytest.mark.xfail(strict=True)
+        async def test_it(self, podwire_cluster, wide, narrow):
+            if not self: podwire.sometimes(True, "unreached")
     """
-    code, out = run_pytest(tmp_path, {"test_it.py": source}, "--podwire-explore=1")
+    code, out = run_pytest(tmp_path, {"test_it.py": source}, "--podwire-explore=1", SUMMARY)
     assert code == 1, out
-    assert "test_it.py::test_it: 1 run with 0 faults passed" in out
+    assert "test_it.py::TestIt::test_it: 1 run with 0 faults passed" in out
+    (search,) = summary_in(tmp_path)["searches"]
+    assert search["labels"] == {"wide": 2, "narrow": 2, "false": 0, "unreached": 0}
 
 
 ENDLESS = f"""{HEADER}

@@ -70,7 +70,7 @@ def search(pool: Any, extent: Extent, *, suspects: bool = False) -> tuple[Result
         pool.now += 1000
         return found._replace(summary=f"{found.summary} Shrunk.", suspects_leftovers=suspects)
 
-    tally = Tally("missing.py", SearchedTest("test_it"))
+    tally = Tally("missing.py", SearchedTest("test_it"), {})
     mode = explorer.VIRTUAL_TIME._replace(conclude=conclude)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(explorer, "time", pool)
