@@ -92,19 +92,23 @@ class _Collector:
         self._path = ""
         if (path := config.getoption("--podwire-summary")) is not None:
             self._path = os.path.join(config.invocation_params.dir, path)
-        # By node ID.  The threads of xdist's connections write the first, under the lock.
+        # By node ID.  The threads of xdist's connections also use these and the file.
         self._so_far: dict[str, Entry] = {}
         self._final: dict[str, Entry] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
+        self._exit_code: int | None = None
         self._write_error = ""
         # False if pytest ends with a usage error before it collects tests.
         self._has_begun = False
 
     def note_progress(self, message: tuple[str, Entry]) -> None:
-        """Keep the entry of a search that has not been reported yet."""
+        """Keep the entry of a search that has not been reported yet; pytest may be killed."""
         node_id, entry = message
         with self._lock:
+            if self._exit_code is not None:
+                return
             self._so_far[node_id] = entry
+            self._write()
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node: Any) -> None:
@@ -126,7 +130,7 @@ class _Collector:
         terminal = self._config.pluginmanager.get_plugin("terminalreporter")
         if terminal is not None and self._options.seed is not None:
             terminal.write_line(f"podwire: searching with --podwire-seed={self._options.seed}")
-        self._write(exit_code=None)
+        self._write()
         if self._write_error:
             raise pytest.UsageError(self._write_error)
         self._has_begun = True
@@ -136,13 +140,16 @@ class _Collector:
         if (entry := getattr(report, ENTRY, None)) is not None:
             if (saved := getattr(report, "podwire_replay_file", None)) is not None:
                 entry["replay_files"] = [saved["path"]]
-            self._final[report.nodeid] = entry
-            self._write(exit_code=None)
+            with self._lock:
+                self._final[report.nodeid] = entry
+                self._write()
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         """Write the final file; pytest also calls this after Ctrl-C."""
-        self._write(int(session.exitstatus))
+        with self._lock:
+            self._exit_code = int(session.exitstatus)
+            self._write()
         if self._write_error and session.exitstatus == pytest.ExitCode.OK:
             assign("pytest.Session: exitstatus", session, pytest.ExitCode.INTERNAL_ERROR)
 
@@ -163,15 +170,15 @@ class _Collector:
             entries = self._so_far | self._final
         return summary.merged(entries[node_id] for node_id in sorted(entries))
 
-    def _write(self, exit_code: int | None) -> None:
+    def _write(self) -> None:
         # A stream cannot be replaced, so it gets only the final version.
-        if not self._path or (exit_code is None and names_descriptor(self._path)):
+        if not self._path or (self._exit_code is None and names_descriptor(self._path)):
             return
         shard = self._options.shard
         document = {
             "version": summary.VERSION,
             "podwire": podwire_version(),
-            "exit_code": exit_code,
+            "exit_code": self._exit_code,
             "shard": None if shard is None else str(shard),
             "time_budget_seconds": self._options.budget_s,
             "searches": self._entries(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
@@ -19,6 +20,7 @@ import pytest
 from podwire.emulator.testing.search.workers import Workers
 from tests.e2e.testing.test_pytest_plugin import run_pytest
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -157,6 +159,17 @@ def test_a_search_that_misses_an_expected_failure_shows_its_runs_and_labels(tmp_
     assert search["labels"] == {"wide": 2, "narrow": 2, "false": 0, "unreached": 0}
 
 
+def until_summary_has_runs(folder: Path) -> None:
+    """Wait until the file has what a kill would leave of the running search."""
+
+    def has_runs() -> bool:
+        document = summary_in(folder)
+        assert document["exit_code"] is None
+        return any(each["runs"]["passed"] for each in document["searches"])
+
+    asyncio.run(until(has_runs))
+
+
 ENDLESS = f"""{HEADER}
     SIGNAL = os.open(os.environ["FIFO"], os.O_WRONLY)
 
@@ -169,7 +182,9 @@ ENDLESS = f"""{HEADER}
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("options", [(), (*XDIST, "-n2", "--podwire-spread")], ids=["one", "xdist"])
-def test_the_summary_is_written_after_ctrl_c(tmp_path: Path, options: tuple[str, ...]) -> None:
+def test_the_summary_is_written_during_a_search_and_after_ctrl_c(
+    tmp_path: Path, options: tuple[str, ...]
+) -> None:
     (tmp_path / "test_it.py").write_text(textwrap.dedent(ENDLESS))
     (tmp_path / "conftest.py").write_text(
         "from podwire.emulator.testing.plugin import fault_search\n"
@@ -193,6 +208,7 @@ def test_the_summary_is_written_after_ctrl_c(tmp_path: Path, options: tuple[str,
             # A process begins its fifth run only when the first ones have been counted.
             with fifo.open("rb") as runs:
                 assert len(runs.read(10)) == 10
+                until_summary_has_runs(tmp_path)
                 os.killpg(process.pid, signal.SIGINT)
                 out, _ = process.communicate()
         finally:
