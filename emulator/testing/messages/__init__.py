@@ -3,7 +3,8 @@
 A message is what a program writes to a socket, not a packet.  While a test runs in virtual time:
 
 - ``recorder`` observes the containers, their sockets and the kernels' drops.  ``streams`` follows
-  the bytes of TCP connections, ``datagrams`` UDP, and ``resolutions`` what waits for ARP.
+  the bytes of TCP connections, ``datagrams`` UDP, ``lookups`` DNS, and ``resolutions`` what waits
+  for ARP.
 - ``preview`` reduces each message to one safe line, and ``history`` keeps a bounded number of them.
 
 After a failure, pure code turns the history into text:

@@ -12,6 +12,7 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire import ip, ipv4, udp
 from podwire.emulator.testing.messages.history import Message
+from podwire.emulator.testing.messages.lookups import Lookups
 from podwire.emulator.testing.messages.preview import MAX_HEAD, preview
 from podwire.emulator.testing.messages.streams import remember
 
@@ -27,18 +28,21 @@ DNS_PORT: Final = 53
 
 
 class Datagrams:
-    """The datagrams of all observed pods, except DNS."""
+    """The datagrams of all observed pods; those of DNS only explain ``lookups``."""
 
     def __init__(self, history: History) -> None:
         self._history = history
+        self.lookups = Lookups(history)
         self._in_flight: dict[tuple[int, bytes], Message] = {}
 
     def sent(self, pod: Pod, data: bytes) -> None:
         """Record the IP packet that a pod sends."""
         packet = Packet(data)
+        payload = _payload(packet)
+        if packet.dport == DNS_PORT:
+            self.lookups.sent(pod, payload)
         if DNS_PORT in (packet.sport, packet.dport):
             return
-        payload = _payload(packet)
         text = f"UDP {preview(payload[:MAX_HEAD], len(payload))}"
         message = Message(pod.name, "", text, self._history.now(), address=format_ip(packet.dst))
         self._history.add(message)
@@ -51,7 +55,9 @@ class Datagrams:
 
     def dropped(self, packet: Packet, loss: Loss) -> None:
         """Record the drop of a datagram, or of its first fragment."""
-        if (message := self._in_flight.get(_key(packet))) is not None:
+        if DNS_PORT in (packet.sport, packet.dport):
+            self.lookups.dropped(_payload(packet), loss)
+        elif (message := self._in_flight.get(_key(packet))) is not None:
             message.add_loss(loss)
 
 

@@ -227,6 +227,7 @@ class _Run:
         first = _entry(message, Role.AFFECTED if is_related else Role.UNRELATED)
         yield first
         if message.kind is Kind.NOTICE:
+            first.note = _trouble(message)
             return
         if outcome is None or (message.is_held and message.resumed is None):
             if message.failed is None or not self._has_fault_between(message.sent, message.failed):

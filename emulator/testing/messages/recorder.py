@@ -19,8 +19,8 @@ from podwire.emulator.net.wire import ip, tcp, udp
 from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 from podwire.emulator.testing.backends.virtual import Simulated
-from podwire.emulator.testing.messages.datagrams import Datagrams
-from podwire.emulator.testing.messages.history import LATE_S, History, Kind, Loss, Message
+from podwire.emulator.testing.messages.datagrams import DNS_PORT, Datagrams
+from podwire.emulator.testing.messages.history import History, Loss
 from podwire.emulator.testing.messages.pods import Pod
 from podwire.emulator.testing.messages.resolutions import Resolutions
 from podwire.emulator.testing.messages.streams import End, Streams, remember
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
 
 # If an older pod restarts, it is reported as a new one.
 MAX_PODS: Final = 10_000
-# A lookup takes several round trips, which a delay multiplies; a lost query costs seconds.
-SLOW_LOOKUP_S: Final = 25 * LATE_S
 # How the description of a fault ends.
 HINT: Final = " (podwire heal)"
 NO_LISTENER: Final = "nothing listens on the port"
@@ -102,7 +100,9 @@ class _Recorder:
         """Add a loss to the messages in a packet, frame or batch."""
         for packet in _inner_packets(carrier, kernel):
             if packet.proto == UDP:
-                self.datagrams.dropped(packet, loss)
+                # A late reply finds no socket, but that is an effect of the delay.
+                if (packet.sport, loss.cause) != (DNS_PORT, NO_LISTENER):
+                    self.datagrams.dropped(packet, loss)
             elif packet.proto == TCP and packet.payload_len >= tcp.HEADER_LEN:
                 self._attribute_to_segment(loss, packet)
 
@@ -139,14 +139,7 @@ class _Sockets:
         self._recorder.datagrams.received(self._pod, packet)
 
     def looked_up(self, name: str, took_s: float, failure: str) -> None:
-        if failure:
-            text = f"lookup of {name} fails after {took_s:.3f}s: {failure}"
-        elif took_s > SLOW_LOOKUP_S:
-            text = f"lookup of {name} succeeds after {took_s:.3f}s"
-        else:
-            return
-        history = self._recorder.history
-        history.add(Message(self._pod.name, "DNS", text, history.now(), Kind.NOTICE))
+        self._recorder.datagrams.lookups.ended(self._pod, name, took_s, failure)
 
 
 def _cause(drop: Drop, node: str) -> str:

@@ -149,6 +149,11 @@ def test_a_short_cut_delays_all_that_waits_for_arp(options: dict[str, Any], prot
                 with pytest.raises(TimeoutError):
                     await a.put(url, timeout=aiohttp.ClientTimeout(0.5))
                 await a.put(url, data="second")
+                await asyncio.sleep(0.1)
+                async with cluster.cut("a"):
+                    lookup = asyncio.ensure_future(a.put("http://other/owner", data="by name"))
+                    await asyncio.sleep(0.01)
+                await lookup
 
     text = report_of(test, **options)[MESSAGES]
     waits = rf"waits for {protocol}, which was dropped \(default/store ↔ all others is cut\)"
@@ -159,6 +164,7 @@ def test_a_short_cut_delays_all_that_waits_for_arp(options: dict[str, Any], prot
         r"connect to port 80\n +! #1 failed: the client stopped waiting",
         rf"connect to port 80\n +! {waits}; connected 0\.500s after it was sent",
         r"\+1\.00\ds  a → store +PUT /owner second",
+        r"a → DNS +lookup of other succeeds after .*\n +! .*dropped \(default/a ↔ all others is",
     )
     assert text.count("connect to port") == 3
     assert "nothing listens" not in text

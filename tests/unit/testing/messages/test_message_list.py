@@ -13,6 +13,7 @@ from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.messages.entries import Entry, entries_of
 from podwire.emulator.testing.messages.history import History, Loss, Message
+from podwire.emulator.testing.messages.lookups import Lookups
 from podwire.emulator.testing.messages.pods import Pod
 from podwire.emulator.testing.messages.selection import (
     MAX_ENTRIES,
@@ -107,6 +108,33 @@ def test_the_only_handshake_is_late_after_two_round_trips(
         run.at += transit_s
         receiver.received(1)
     assert any("connected 0.500s after" in entry.note for entry in run.entries()) is is_late
+
+
+def test_a_lookup_has_no_losses_of_other_lookups() -> None:
+    run = Run()
+    lookups = Lookups(run.history)
+    run.fault(9)
+    for number, (run.at, pod, label, cause) in enumerate(
+        [
+            (0, "a", b"db", "of an earlier lookup"),
+            (1, "b", b"db", "of another pod"),
+            (1, "a", b"web", "of another name"),
+            (1, "a", b"DB", "cut"),
+        ]
+    ):
+        question = bytes([len(label)]) + label + b"\x07default\0"
+        query, reply = (bytes([0, number, flags]) + bytes(9) + question for flags in (1, 0x81))
+        lookups.sent(run.pods[pod], query)
+        lookups.dropped(reply, Loss(cause))
+        lookups.sent(run.pods[pod], query)
+    lookups.dropped(b"", Loss("of no query"))
+    lookups.ended(run.pods["a"], "db", 0.5, "")
+    run.at = 6
+    lookups.ended(run.pods["a"], "db.default", 5, "")
+    assert run.lines()[1:] == [
+        "+6.000s a → DNS lookup of db.default succeeds after 5.000s",
+        "! dropped (cut)",
+    ]
 
 
 def test_a_dropped_write_is_followed_across_the_wrap_of_sequence_numbers() -> None:
