@@ -448,14 +448,15 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
     report = outcome.get_result()
     test = state.virtual or state.real
     is_fork = _run_of(item) is not None  # only the pytest process writes a replay file
-    if report.failed and report.when == "call" and (state.cluster or test) and not is_fork:
+    has_failed = report.failed and report.when == "call" and not _has_passed_unexpectedly(report)
+    if has_failed and (state.cluster or test) and not is_fork:
         from podwire.emulator.testing.plugin.replay import add_section
 
         if state.real is not None:
             state.real.show_failed_run(report)
         error = None if call.excinfo is None else call.excinfo.value
         add_section(item, report, error, state.cluster, test)
-    if state.virtual is not None and report.failed and report.when == "call":
+    if state.virtual is not None and has_failed:
         sections = state.virtual.sections.items()
         report.sections += [(f"podwire: {title}", text) for title, text in sections]
     if report.failed:

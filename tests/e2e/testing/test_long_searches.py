@@ -157,6 +157,8 @@ def test_a_search_that_misses_an_expected_failure_shows_its_runs_and_labels(tmp_
     assert "test_it.py::TestIt::test_it: 1 run with 0 faults passed" in out
     (search,) = summary_in(tmp_path)["searches"]
     assert search["labels"] == {"wide": 2, "narrow": 2, "false": 0, "unreached": 0}
+    assert (search["result"], search["replay_files"]) == ("passed", [])
+    assert "--podwire-replay" not in out
 
 
 def until_summary_has_runs(folder: Path) -> None:
