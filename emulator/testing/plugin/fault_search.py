@@ -129,6 +129,10 @@ def search(item: pytest.Function, settings: Settings, pool: Pool, mode: Mode) ->
     if getattr(result.outcome, "is_skipped", False):
         recorder.publish("skipped")
         return result
+    runs = tally.runs()
+    if result.run is None and runs["skipped"] and not runs["passed"]:
+        recorder.publish("skipped")
+        pytest.skip(f"every run with faults was skipped: {result.summary}")
     item.user_properties.append(("podwire_explore", result.summary))
     recorder.publish("passed", failure="" if result.run is None else result.summary)
     return result

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 VERSION: Final = 1
 # The first of these that any worker has is the result of the search.
 RESULTS: Final = ("failed", "error", "interrupted", "skipped", "passed")
+_HARMLESS: Final = ("skipped", "passed")
 
 
 class Entry(TypedDict):
@@ -46,9 +47,11 @@ def merged(parts: Iterable[Entry]) -> list[Entry]:
 
 
 def _sum_of(parts: Sequence[Entry]) -> Entry:
+    # A part that had no run with faults, or skipped them all, says little about the search.
+    decisive = [part for part in parts if part["result"] not in _HARMLESS or part["runs"]["passed"]]
     return Entry(
         test=parts[0]["test"],
-        result=min((part["result"] for part in parts), key=RESULTS.index),
+        result=min((part["result"] for part in decisive or parts), key=RESULTS.index),
         time=parts[0]["time"],
         seed=parts[0]["seed"],
         workers=sum(part["workers"] for part in parts),

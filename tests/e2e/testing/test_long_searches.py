@@ -135,7 +135,7 @@ def test_the_budget_replaces_the_markers_number_and_spares_shrinking(tmp_path: P
     assert "runs: 3 passed" in run_pytest(tmp_path, files, *options)[1]
 
 
-def test_a_search_that_misses_an_expected_failure_shows_its_runs_and_labels(tmp_path: Path) -> None:
+def test_searches_that_pass_unexpectedly_or_skip_show_what_they_did(tmp_path: Path) -> None:
     source = f"""{HEADER}
     @pytest.fixture(scope="module")
     def wide(): podwire.sometimes(True, "wide")
@@ -151,11 +151,17 @@ def test_a_search_that_misses_an_expected_failure_shows_its_runs_and_labels(tmp_
         @pytest.mark.xfail(strict=True)
         async def test_it(self, podwire_cluster, wide, narrow):
             if not self: podwire.sometimes(True, "unreached")
+
+    async def test_skipped(podwire_cluster):
+        async with podwire_cluster.chaos(targets=["node-0"], faults=["cut"]) as chaos:
+            await asyncio.sleep(1)
+        if chaos.schedule: pytest.skip()
     """
     code, out = run_pytest(tmp_path, {"test_it.py": source}, "--podwire-explore=1", SUMMARY)
     assert code == 1, out
     assert "test_it.py::TestIt::test_it: 1 run with 0 faults passed" in out
-    (search,) = summary_in(tmp_path)["searches"]
+    search, skipped = summary_in(tmp_path)["searches"]
+    assert (skipped["result"], "1 failed, 1 passed, 1 skipped" in out) == ("skipped", True)
     assert search["labels"] == {"wide": 2, "narrow": 2, "false": 0, "unreached": 0}
     assert (search["result"], search["replay_files"]) == ("passed", [])
     assert "--podwire-replay" not in out

@@ -225,6 +225,10 @@ def test_the_parts_of_a_search_are_summed() -> None:
         "  label 'retried': true in 1 run",
         "  replay file: a.yaml",
     ]
+    idle = passed | {"runs": {"passed": 0}}
+    skipped = idle | {"result": "skipped"}
+    for other, result in ((passed, "passed"), (idle, "skipped"), (failed, "failed")):
+        assert summary.merged([skipped, other])[0]["result"] == result
 
 
 def test_valid_options() -> None:
