@@ -107,6 +107,7 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Keep only the test that the file names."""
     file = replay_of(config)
     assert file is not None
+    _warn_of_lost_configuration(config, file.name)
     replay = file.replay
     kept = [item for item in items if replay.is_for(item.nodeid)]
     if not kept and not hasattr(config, "workerinput"):
@@ -115,6 +116,25 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
         )
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = kept
+
+
+def _warn_of_lost_configuration(config: pytest.Config, name: str) -> None:
+    """pytest looks for its configuration before it knows our options, near all separate paths."""
+    start = config.invocation_params.dir
+    is_outside = not Path(os.path.abspath(start / name)).is_relative_to(start)
+    has_configuration = config.inipath is not None and start.is_relative_to(config.inipath.parent)
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    if (
+        OPTION in config.invocation_params.args
+        and is_outside
+        and not has_configuration
+        and terminal
+    ):
+        terminal.write_line(
+            "podwire: pytest took the replay file for a test's path, and may have missed the "
+            f"project's configuration; write {OPTION}={shlex.quote(name)}",
+            yellow=True,
+        )
 
 
 def plan_for(config: pytest.Config, settings: Settings) -> ChaosPlan:
@@ -252,10 +272,11 @@ def _section(item: pytest.Item, report: Any, run: Replay, file: ReplayFile | Non
         )
     if file is not None and file.is_scheduled:
         return text
-    words = ["pytest", test, OPTION, path]
+    # pytest would take a separate path for a test's; see ``_warn_of_lost_configuration``.
+    words = [shlex.join(["pytest", test]), f"{OPTION}={shlex.quote(path)}"]
     if directory := item.config.getoption("--podwire-kubernetes"):
-        words.append(f"--podwire-kubernetes={directory}")
-    return f"{text}Replay this run:\n{shlex.join(words)}"
+        words.append(shlex.quote(f"--podwire-kubernetes={directory}"))
+    return f"{text}Replay this run:\n{' '.join(words)}"
 
 
 def receive(config: pytest.Config, report: Any) -> None:

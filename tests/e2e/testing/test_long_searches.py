@@ -117,7 +117,8 @@ def test_the_failures_of_remote_workers_replay_on_the_controller(tmp_path: Path)
         assert (controller / file.relative_to(folder)).read_text() == file.read_text()
 
     words = shlex.split(re.findall(r"^pytest (.*)$", out, re.MULTILINE)[0])
-    assert words[:-1] == ["test_it.py::test_it[a b]", "--podwire-replay"]
+    assert words[:-1] == ["test_it.py::test_it[a b]"]
+    assert words[-1].startswith("--podwire-replay=.podwire-replays/")
     code, out = run_pytest(controller, {}, *words)
     assert code == 1, out
     assert "still fails" in out
@@ -165,6 +166,18 @@ def test_searches_that_pass_unexpectedly_or_skip_show_what_they_did(tmp_path: Pa
     assert search["labels"] == {"wide": 2, "narrow": 2, "false": 0, "unreached": 0}
     assert (search["result"], search["replay_files"]) == ("passed", [])
     assert "--podwire-replay" not in out
+
+
+@pytest.mark.parametrize("is_separate", [True, False])
+def test_a_downloaded_replay_file_needs_an_equals_sign(tmp_path: Path, is_separate: bool) -> None:
+    for name in ("project", "downloads"):
+        (tmp_path / name).mkdir()
+    (file := tmp_path / "downloads/job.yaml").write_text("- {at: 0s, for: 1s, cut: [node-0]}")
+    options = ["--podwire-replay", str(file)] if is_separate else [f"--podwire-replay={file}"]
+    files = {"pytest.ini": "[pytest]", "test_it.py": "def test_it(): pass"}
+    _, out = run_pytest(tmp_path / "project", files, "--collect-only", *options)
+    assert ("configfile: pytest.ini" in out) is not is_separate, out
+    assert (f"write --podwire-replay={file}" in out) is is_separate, out
 
 
 def until_summary_has_runs(folder: Path) -> None:
