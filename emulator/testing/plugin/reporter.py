@@ -55,7 +55,7 @@ class Reporter:
             file.unlink(missing_ok=True)
 
     def _save_messages(self, text: str) -> str:
-        """Write the list of all messages into pytest's cache; return its path, or "" on failure."""
+        """Write the list of all messages into pytest's cache; return its place, or "" on failure."""
         config, test = self._item.config, self._item.nodeid
         cache = getattr(config, "cache", None)  # missing with -p no:cacheprovider
         if cache is None:
@@ -68,6 +68,8 @@ class Reporter:
             path.write_text(f"{text}\n", encoding="utf-8")
         except OSError:  # a read-only checkout
             return ""
+        if worker := getattr(config, "workerinput", {}).get("workerid"):
+            return f"{path}, on the machine of worker {worker}"
         return os.path.relpath(path, config.invocation_params.dir)
 
     async def describe(self) -> dict[str, str]:
