@@ -26,7 +26,7 @@ spec:
                 --podwire-shard="$((JOB_COMPLETION_INDEX + 1))/8"
               status=$?
               # The pod's files are lost when it exits, so copy the replay files to its log.
-              find . -path '*/.podwire-replays/*.yaml' -exec tail -v -n +1 {} +
+              find . -path '*/.podwire-replays/*.yaml' -printf '# %p\n' -exec cat {} \;
               exit "$status"
           resources:
             requests: {cpu: "2", memory: 2Gi}
