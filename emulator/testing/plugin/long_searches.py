@@ -184,7 +184,8 @@ class _Collector:
             "searches": self._entries(),
         }
         try:
-            os.makedirs(os.path.dirname(self._path), exist_ok=True)
+            if not os.path.lexists(directory := os.path.dirname(self._path)):
+                os.makedirs(directory, exist_ok=True)
             write_output_file(self._path, f"{json.dumps(document, indent=2)}\n".encode())
         except OSError as error:
             self._write_error = f"--podwire-summary: cannot write {self._path}: {error.strerror}"

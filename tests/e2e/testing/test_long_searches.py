@@ -338,7 +338,7 @@ def test_workers_in_one_directory_cannot_share_a_file_with_state(tmp_path: Path)
             "got --dist=loadfile",
             id="scheduler",
         ),
-        pytest.param(["--podwire-summary=test_it.py/out"], "cannot write", id="summary"),
+        pytest.param(["--podwire-summary=test_it.py/out"], "out: Not a directory", id="summary"),
     ],
 )
 def test_invalid_options_run_nothing(tmp_path: Path, options: list[str], message: str) -> None:
