@@ -55,7 +55,7 @@ class Reporter:
             file.unlink(missing_ok=True)
 
     def _save_messages(self, text: str) -> str:
-        """Write the list of all messages into pytest's cache; return its place, or "" on failure."""
+        """Write all messages into pytest's cache; return where they are, or "" on failure."""
         config, test = self._item.config, self._item.nodeid
         cache = getattr(config, "cache", None)  # missing with -p no:cacheprovider
         if cache is None:
