@@ -29,14 +29,15 @@ VIEWS = ("/podwire/map", "/podwire/map?protocol=")
 
 def record(network: str, seed: int, commands: int) -> dict[str, object]:
     """Type commands, open and close views of the map, and use its probes; return the log."""
-    from tests.support.browser_session import Page
+    from tests.support.browser_session import PROMPT, Page
 
     page, rng = Page(), random.Random(f"{network}/{seed}")
     page.start(network=network, seed=seed)
     page.run("kubectl create deployment web --image=nginx --port=80; kubectl expose deploy web")
     streams = [page.open(view) for view in VIEWS]
     for command in rng.sample(COMMANDS * 3, commands):
-        page.run(command)
+        # On one line, because a command with -i would read the next one.
+        page.type(f"{command}; echo status=$?\r", rf"status=\d+\n{PROMPT.pattern}")
         page.wait(rng.uniform(0, 3))
         if rng.random() < 0.3:
             page.send("cancel", id=streams.pop(0))
