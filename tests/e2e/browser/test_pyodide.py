@@ -167,7 +167,7 @@ def test_a_generated_session_replays_under_cpython(
     # Pyodide cannot import the tests' package, so the script contains both modules.
     source = "".join(Path(each.__file__).read_text() for each in (browser_session, random_session))
     script = tmp_path / "session.py"
-    script.write_text(source.replace("from tests.support.browser_session import Page", ""))
+    script.write_text(source.replace("from tests.support.browser_session import PROMPT, Page", ""))
     log = run_script(site, script, network, "1", "20")
     transcript = browser_session.replayed_by_command(log.encode())
     assert transcript.endswith("The output is the same as in the recording.\n")
