@@ -4,6 +4,14 @@
 # Each machine's emulated address is also its container's address, unless PODWIRE_SUBNET changes
 # the container addresses.
 
+# With these names, Podwire prints "docker compose" commands for the right project and service.
+x-project: &project
+  PODWIRE_COMPOSE_PROJECT: ${COMPOSE_PROJECT_NAME:-}
+
+x-node-environment: &node-environment
+  <<: *project
+  PODWIRE_SHOW: ${PODWIRE_SHOW:-}
+
 x-role: &role
   image: ${PODWIRE_IMAGE:-podwire}
   restart: unless-stopped
@@ -41,6 +49,7 @@ x-node: &node
 services:
   etcd:
     <<: *role
+    environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: etcd}
     build:
       context: .
       args:
@@ -64,6 +73,7 @@ services:
 
   controlplane:
     <<: *role
+    environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: controlplane}
     pull_policy: never
     depends_on:
       etcd: {condition: service_healthy}
@@ -83,6 +93,7 @@ services:
 
   kube-0:
     <<: *node
+    environment: {<<: *node-environment, PODWIRE_COMPOSE_SERVICE: kube-0}
     hostname: kube-0
     networks:
       segment: {ipv4_address: "${PODWIRE_SUBNET:-10.10}.68.222"}
@@ -91,6 +102,7 @@ services:
 
   kube-1:
     <<: *node
+    environment: {<<: *node-environment, PODWIRE_COMPOSE_SERVICE: kube-1}
     hostname: kube-1
     networks:
       segment: {ipv4_address: "${PODWIRE_SUBNET:-10.10}.95.205"}
@@ -102,6 +114,7 @@ services:
   # that projects do not collide: 127.0.0.1 by default, 127.10.11.1 with PODWIRE_SUBNET=10.11.
   ui:
     <<: *role
+    environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: ui}
     pull_policy: never
     depends_on:
       controlplane: {condition: service_healthy}
@@ -120,6 +133,7 @@ services:
   # Additional nodes, named node-1, node-2 and so on: docker compose up -d --scale node=5
   node:
     <<: *node
+    environment: {<<: *node-environment, PODWIRE_COMPOSE_SERVICE: node}
     scale: ${PODWIRE_NODES:-0}
     # With these, "up" returns only when all services are ready, even if the scale is 0.
     depends_on:
