@@ -81,10 +81,19 @@ class Project:
     def started(self) -> Iterator[Project]:
         """Run the README's commands; remove the containers, volumes and image afterwards."""
         try:
-            self.transcript = self.run(
-                "bash", "-ec", readme_commands(), timeout_s=BUILD_TIMEOUT_S
-            ).out
-            (self.directory / "kubeconfig").rename(self.env["KUBECONFIG"])
+            with self.cleaned_up():
+                self.transcript = self.run(
+                    "bash", "-ec", readme_commands(), timeout_s=BUILD_TIMEOUT_S
+                ).out
+                (self.directory / "kubeconfig").rename(self.env["KUBECONFIG"])
+                yield self
+        finally:
+            self.remove_image()
+
+    @contextlib.contextmanager
+    def cleaned_up(self) -> Iterator[Project]:
+        """Remove the containers and volumes that the block creates, but not their image."""
+        try:
             yield self
         finally:
             print(self.compose("logs", "--tail", "20", check=False).out)
@@ -92,7 +101,9 @@ class Project:
             for container in self.compose("ps", "-q", check=False).out.split():
                 self.run("docker", "rm", "--force", container, check=False)
             self.compose("down", "--volumes", "--timeout", "0", check=False)
-            self.run("docker", "image", "rm", self.env["PODWIRE_IMAGE"], check=False)
+
+    def remove_image(self) -> None:
+        self.run("docker", "image", "rm", self.env["PODWIRE_IMAGE"], check=False)
 
     def run(self, *argv: str, check: bool = True, timeout_s: float = TIMEOUT_S) -> Done:
         """Run a command in the project's directory."""

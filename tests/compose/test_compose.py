@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, Project, copy_tree
+from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, Project
 from tests.support.harness import wait_for
 from tests.support.net import compiled_copy
 from tests.support.ui import Ui
@@ -30,13 +30,6 @@ FIRST: Final = {} if IS_PRIVATE else {"PODWIRE_SUBNET": "10.29", "PODWIRE_HOST":
 SECOND: Final = {"PODWIRE_SUBNET": "10.30", "PODWIRE_HOST": "127.0.0.30"}
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
-
-
-@pytest.fixture(scope="module")
-def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("clone")
-    copy_tree(directory)
-    return directory
 
 
 @pytest.fixture(scope="module")
