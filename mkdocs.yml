@@ -64,6 +64,7 @@ nav:
       - troubleshooting.md
   - Run:
       - clusters.md
+      - terminals.md
       - real-control-plane.md
       - containers.md
       - machines.md
