@@ -369,6 +369,7 @@ class Handlers:
         config, services, transport = self._config, self._services, self._uplink.transport
         status: NodeStatus = {
             "name": config.name,
+            "node_name": config.kubernetes_name if config.machine.kind == "node" else "",
             "ip": format_ip(config.ip),
             "machine": config.machine.to_json(),
             "underlay": config.host,

@@ -50,7 +50,7 @@ async def status_of_components(
         raise UsageError(
             f"no process of cluster {name!r} responds; start a new one with '{suggest('up')}'"
         )
-    counted = {"restarts": 0, "last_exit": ""}
+    counted = {"restarts": 0, "last_exit": "", "fault": "", "pause_s": 0.0}
     plane_path = sockets / "controlplane.sock"
     plane = responses.pop(plane_path, None) or {}
     stopped = {*stopped_components(directory)} - {"controlplane", *(path.stem for path in paths)}
@@ -153,6 +153,7 @@ def _topology_of(
         name, reported = node["name"], node.pop("machine", None)
         known = planned.by_name.get(name) or Machine(name, "node", ())
         machines.append(Machine.from_json(reported) if reported else known)
+        node.setdefault("node_name", name if machines[-1].kind == "node" else "")
         states[name] = "running" if node["ready"] else "starting" if node["pid"] else "crashed"
     faults = map(ActiveFault, machine_faults((etcd, plane, *nodes)))
     return with_state(replace(planned, machines=tuple(machines)), states, faults)

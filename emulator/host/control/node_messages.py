@@ -12,6 +12,8 @@ class NodeStatus(TypedDict):
     """What a node reports about itself; its pod network may add fields (``node_status``)."""
 
     name: str
+    # The name of its Node object; "" for a machine that has none.
+    node_name: NotRequired[str]
     ip: str
     ip6: NotRequired[str]
     # Its entry in the topology.
