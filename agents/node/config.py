@@ -11,7 +11,7 @@ from podwire.emulator.net.topology import MANAGEMENT
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from pathlib import Path
 
     from podwire.agents.kubeproxy.core.model import Mode
@@ -145,6 +145,13 @@ class NodeConfig:
     balancer_pool6: Prefix | None = None
     # The IP versions of pods and Services, primary first; the machine always has IPv4.
     families: tuple[int, ...] = (4,)
+    # Set only for a separately started node, for which the host addresses of the others in
+    # ``nodes`` and ``machines`` mean nothing.  Each call reads the cluster's directory, and returns
+    # the other nodes that have ever started, at their last host addresses, the latest start last.
+    # They may be stopped.  A node whose host address another has taken since is left out.
+    find_nodes: Callable[[], tuple[UnderlayEntry, ...]] | None = None
+    # The same for the machines without a kubelet.
+    find_machines: Callable[[], tuple[UnderlayEntry, ...]] | None = None
 
     @property
     def machine(self) -> Machine:

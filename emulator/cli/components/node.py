@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
 import os
 import time
@@ -19,9 +20,11 @@ from podwire.emulator.cli.components.foreground import (
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
-from podwire.emulator.cluster.spec.node_spec import NodeSpec, check_node_name, plain_node
+from podwire.emulator.cluster.spec.node_addresses import NodeRequest, allocate, check_given_ip
+from podwire.emulator.cluster.spec.node_spec import check_node_name
+from podwire.emulator.cluster.state.node_registry import NodeRegistry
 from podwire.emulator.host.control.client import ServerClient
-from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
+from podwire.emulator.net.addr import IP_MAX, is_multicast, parse_ip
 
 if TYPE_CHECKING:
     import argparse
@@ -70,56 +73,25 @@ def run(args: argparse.Namespace) -> int:
             "racks, routers and links are not emulated for separately started nodes; start this "
             "cluster with 'podwire up'"
         )
-    node = place(plan, args)
-    plan = replace(plan, nodes=all_nodes(plan, node))
-    with join_cluster(plan, node.spec.name, node.host, plan.api_host) as (plan, directory):
-
-        async def component(env: RoleEnv) -> None:
-            await _join(plan, node, args.wait, env)
-
-        return run_in_terminal(component, node.spec.name, directory, args.command_line)
-
-
-def place(plan: ClusterPlan, args: argparse.Namespace) -> NodePlan:
-    """The name and addresses of the node; raises UsageError if nothing gives them."""
     host = _underlay(plan, args.underlay)
     name = args.name or host_name(host)
     check_node_name(name, "--name")
-    planned = next((node for node in plan.nodes if node.spec.name == name), None)
     ip = None if args.ip is None else parse_ip(check_ip("--ip", args.ip))
-    if planned is None and ip is None:
-        if host is None:
-            names = ", ".join(node.spec.name for node in plan.nodes)
-            raise UsageError(
-                f"--name: no node {name!r} in the cluster file ({names}); specify --ip"
-            )
-        # The host's part of the real address: the same address if the networks are the same.
-        network = plan.spec.node_network
-        ip = network.host(parse_ip(host) % network.size)
-    node = planned or plan.nodes[0]
     if ip is not None:
-        node = replace(node, spec=_spec(plan, node.spec, name, ip))
-    if host is not None:
-        return replace(node, host=host)
-    if planned is None:
-        raise UsageError(f"--underlay: node {name!r} needs a dedicated host address")
-    return node
+        check_given_ip(plan.spec, name, ip)
+    with (
+        join_cluster(plan, name, host or plan.nodes[0].host, plan.api_host) as (plan, directory),
+        contextlib.closing(NodeRegistry(plan.directory)) as registry,
+    ):
 
+        async def component(env: RoleEnv) -> None:
+            with registry.registering(name) as known:
+                node = allocate(plan, NodeRequest(name, ip, host), known)
+                registry.write(known.with_node(node))
+            nodes = {each.spec.name: each for each in (*plan.nodes, node)}
+            await _join(replace(plan, nodes=tuple(nodes.values())), node, registry, args.wait, env)
 
-def all_nodes(plan: ClusterPlan, own: NodePlan) -> tuple[NodePlan, ...]:
-    """The nodes of the cluster file and this one, as this one finds them.
-
-    Elsewhere than in loopback's network, the others' real addresses cannot be planned.  But if this
-    node's differs from its emulated one in the network's part at most, so do theirs.
-    """
-    network = plan.spec.node_network
-    others = [node for node in plan.nodes if node.spec.name != own.spec.name]
-    offset = parse_ip(own.host) - own.spec.ip
-    if offset % network.size == 0 and not plan.has_address(own.host):
-        others = [replace(node, host=format_ip(node.spec.ip + offset)) for node in others]
-    by_name = {node.spec.name: node for node in (*others, own)}
-    listed = [by_name.pop(node.spec.name) for node in plan.nodes]
-    return (*listed, *by_name.values())
+        return run_in_terminal(component, name, directory, args.command_line)
 
 
 def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
@@ -142,37 +114,18 @@ def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
     return given
 
 
-def _spec(plan: ClusterPlan, like: NodeSpec, name: str, ip: int) -> NodeSpec:
-    """The node with this address: in the subnet of ``like``, else in ``nodeNetwork``."""
-    spec = plan.spec
-    shown = format_ip(ip)
-    if ip not in spec.node_network:
-        raise UsageError(f"--ip: {shown} is not in nodeNetwork {spec.node_network}")
-    taken = {spec.gateway: "the gateway's", spec.control_plane_ip: "the control plane's"}
-    taken |= {other.ip: f"node {other.name}'s" for other in spec.machines if other.name != name}
-    if ip in taken:
-        raise UsageError(f"--ip: {shown} is {taken[ip]} address")
-    # A node of the cluster file keeps its zone, labels and other settings.
-    node = like if like.name == name else NodeSpec(name, ip, like.network, like.gateway)
-    if ip != like.ip or like.name != name:
-        default = plain_node(name, ip, spec.segment)
-        node = replace(node, ip6=default.ip6, network6=default.network6, gateway6=default.gateway6)
-    if ip in like.network:
-        return replace(node, ip=ip)
-    return replace(node, ip=ip, network=spec.node_network, gateway=spec.gateway)
-
-
-async def _join(plan: ClusterPlan, node: NodePlan, wait_s: float, env: RoleEnv) -> None:
+async def _join(
+    plan: ClusterPlan, node: NodePlan, registry: NodeRegistry, wait_s: float, env: RoleEnv
+) -> None:
     """Run the node as soon as the control plane has written the credentials."""
     from podwire.agents.node.daemon import run_node
-    from podwire.emulator.cluster.components.nodes import node_config, nodes_of
-    from podwire.emulator.cluster.state.credentials import Credentials
+    from podwire.emulator.cluster.components.nodes import separate_node_config
 
     await _wait_for_credentials(plan, wait_s, env)
     await check_network(plan)
     pair = kubelet_certificate(plan, node, env.log)
-    config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
-    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key, has_local_peers=False)
+    config = separate_node_config(plan, node, registry)
+    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key)
     await run_node(config, env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open"))
 
 

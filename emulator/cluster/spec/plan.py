@@ -273,6 +273,15 @@ def plan_added_node(plan: ClusterPlan, spec: NodeSpec) -> NodePlan:
     return NodePlan(spec, host, False, vxlan_port, CARRIER_PORT, KUBELET_PORT)
 
 
+def spare_places(plan: ClusterPlan, spec: NodeSpec, count: int) -> list[NodePlan]:
+    """Return a node at up to ``count`` addresses or ports that no node of the plan has."""
+    if loopback_is_routable():
+        ports = (plan.spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
+        return [NodePlan(spec, host, False, *ports) for host in free_hosts(plan, count)]
+    free = range(plan.nodes[-1].kubelet_port + 1, _shared_ports(plan.loopback_range).stop - 2, 3)
+    return [NodePlan(spec, "127.0.0.1", True, port, port + 1, port + 2) for port in free[:count]]
+
+
 def _check_single_links(spec: ClusterSpec) -> None:
     """Raise UsageError if two machines have several links, whose ports would have to differ."""
     seen: dict[tuple[str, ...], str] = {}

@@ -25,6 +25,8 @@ PROCESSES: Final = "processes.lock"
 DISPOSABLE: Final = "disposable"
 # The sockets at which separately started components accept faults.
 SWITCHES: Final = "switches"
+# The addresses of separately started components.
+ADDRESSES: Final = "addresses"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"
 # The machines of a cluster with ``--listen``, and their nodes.
@@ -49,7 +51,7 @@ KUBECTL_CACHE: Final = "kubectl-cache"
 # Everything else that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
-) | {NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
+) | {ADDRESSES, NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
 # What a process leaves that is killed in ``replace_file``.
 _UNFINISHED: Final = re.compile(r"\.(.+)\.[0-9a-f]{16}")
 # Only a cluster has one of these; names such as "pki" or "logs" occur in any project.

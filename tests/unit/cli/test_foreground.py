@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import datetime
 import logging
 import os
@@ -14,7 +13,6 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import VALID_FOR
-from podwire.emulator.cli.components import node
 from podwire.emulator.cli.components.node import check_network
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -22,7 +20,6 @@ from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range
 from podwire.emulator.host.sockets.control import ControlServer
-from podwire.emulator.net.addr import format_ip
 from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:
@@ -73,11 +70,6 @@ def complaint(capsys: pytest.CaptureFixture[str], argv: list[str]) -> str:
         (["controlplane", "/nonexistent.yaml"], "/nonexistent.yaml: No such file"),
         (["controlplane", "--cluster", "BAD_NAME"], "'BAD_NAME' is not a valid cluster name"),
         (["node", "--name", "NODE"], "--name: 'NODE' is not a valid node name"),
-        (["node", "--name", "x"], "no node 'x' in the cluster file (node-0, node-1, node-2)"),
-        (
-            ["node", "--name", "x", "--ip", "172.17.4.209"],
-            "node 'x' needs a dedicated host address",
-        ),
         (["node", "--name", "x", "--ip", "10.0.0.1"], "--ip: 10.0.0.1 is not in nodeNetwork"),
         (["node", "--name", "x", "--ip", "ten"], "--ip: 'ten' is not an IPv4 address"),
         (["node", "--name", "x", "--ip", "172.17.4.201", *ELSEWHERE], "is node node-0's address"),
@@ -145,27 +137,6 @@ def test_a_certificate_is_reissued_when_it_has_expired(tmp_path: Path) -> None:
     assert later.issue("admin", "kubernetes-admin").cert.read_bytes() != before
 
 
-@pytest.mark.parametrize(
-    ("real", "others"),
-    [("10.11.", ("10.11.68.222", "10.11.95.205")), ("10.10.", ("10.10.68.222", "10.10.95.205"))],
-)
-def test_a_node_in_a_container_knows_where_others_are(real: str, others: tuple[str, ...]) -> None:
-    text = Path("examples/compose-cluster.yaml").read_text()
-    plan = make_plan(load_spec(text), Path("/nonexistent"), 77)
-    parser = argparse.ArgumentParser()
-    node.add_arguments(parser)
-    for name, place in (("kube-1", "95.205"), ("node-1", "72.0")):
-        args = parser.parse_args(["--name", name, "--underlay", real + place])
-        own = node.place(plan, args)
-        assert format_ip(own.spec.ip) == f"10.10.{place}"
-        found = {each.spec.name: each.host for each in node.all_nodes(plan, own)}
-        assert found == {"kube-0": others[0], "kube-1": others[1], name: own.host}
-    # An address from which the other nodes' addresses cannot be derived.
-    own = node.place(plan, parser.parse_args(["--name", "kube-1", "--underlay", "192.0.2.9"]))
-    hosts = [each.host for each in node.all_nodes(plan, own)]
-    assert hosts == [plan.nodes[0].host, "192.0.2.9"]
-
-
 async def test_a_node_whose_pod_network_differs_from_the_control_plane_is_rejected(
     short_home: Path,
 ) -> None:
@@ -212,16 +183,3 @@ def test_a_component_without_addresses_leaves_no_socket_directory(
         said = complaint(capsys, ["node", "--name", "node-0", "--cluster", name])
     assert "choose another name with --cluster" in said
     assert list(short_home.iterdir()) == []
-
-
-def test_a_node_of_the_file_keeps_its_zone_at_another_address() -> None:
-    plan = make_plan(load_spec("zones: 2"), Path("/nonexistent"), 77)
-    parser = argparse.ArgumentParser()
-    node.add_arguments(parser)
-    arguments = ["--name", "node-1", "--ip", "172.17.4.9", "--underlay", "127.77.1.9"]
-    own = node.place(plan, parser.parse_args(arguments)).spec
-    assert (format_ip(own.ip), own.zone, own.labels) == (
-        "172.17.4.9",
-        "zone-1",
-        plan.nodes[1].spec.labels,
-    )
