@@ -16,6 +16,12 @@ def add_options(parser: pytest.Parser) -> None:
     """Declare the options and the ini settings."""
     group = parser.getgroup("podwire")
     group.addoption(
+        "--podwire-attach",
+        metavar="NAME",
+        help="give tests this running cluster instead of a new one, and remove only their own "
+        "objects and faults",
+    )
+    group.addoption(
         "--podwire-keep",
         action="store_true",
         help="keep the podwire_cluster of each failed test running, and print how to connect to it",

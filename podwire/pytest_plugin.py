@@ -287,6 +287,8 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
             raise not_async()
         state.virtual.cluster = Cluster(**settings.cluster)
         yield state.virtual.cluster  # the test's own loop starts it
+    elif _attaches(request.config):
+        yield from _attached(request)
     else:
         yield from _running(request, settings.cluster)
 
@@ -343,7 +345,9 @@ def podwire_settings() -> dict[str, Any]:
 
 
 @pytest.fixture(scope="session")
-def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluster, Snapshot]]:
+def _podwire_for_all(
+    pytestconfig: pytest.Config, podwire_settings: dict[str, Any]
+) -> Generator[tuple[Cluster, Snapshot] | None]:
     import asyncio
 
     from podwire import Cluster
@@ -351,6 +355,9 @@ def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluste
     from podwire.emulator.testing.shared_cleanup import Snapshot
 
     check_names("podwire_settings", podwire_settings)
+    if _attaches(pytestconfig):
+        yield None
+        return
     cluster = Cluster(**podwire_settings).start()
     try:
         yield cluster, asyncio.run(Snapshot.take(cluster))
@@ -360,7 +367,7 @@ def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluste
 
 @pytest.fixture
 def podwire_shared(
-    request: pytest.FixtureRequest, _podwire_for_all: tuple[Cluster, Snapshot]
+    request: pytest.FixtureRequest, _podwire_for_all: tuple[Cluster, Snapshot] | None
 ) -> Generator[Cluster]:
     """Provide the running ``Cluster`` that all tests of one pytest worker share.
 
@@ -370,12 +377,28 @@ def podwire_shared(
     """
     import asyncio
 
+    if _podwire_for_all is None:
+        yield from _attached(request)
+        return
     cluster, snapshot = _podwire_for_all
     asyncio.run(snapshot.update(cluster.name))
     _assign(request, cluster)
     with _recorded(request, cluster, shared=True):
         yield cluster
     asyncio.run(snapshot.restore(cluster.name))
+
+
+def _attaches(config: pytest.Config) -> bool:
+    return config.getoption("--podwire-attach") is not None
+
+
+def _attached(request: pytest.FixtureRequest) -> Generator[Cluster]:
+    from podwire.emulator.testing.plugin.attach_option import attached
+
+    with attached(request.config) as cluster:
+        _assign(request, cluster)
+        with _recorded(request, cluster, shared=True):
+            yield cluster
 
 
 def _pool(config: pytest.Config) -> ClusterPool:

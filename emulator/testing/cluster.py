@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Self
 
+from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.spec.options import ClusterOptions
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
-from podwire.emulator.testing.blocks import check_switches
+from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
 from podwire.emulator.testing.default_control_plane import choose_kubernetes
 from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
@@ -104,6 +105,23 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
             kubernetes=choose_kubernetes(kubernetes, time),
         )
         super().__init__(file, options, time)
+
+    @classmethod
+    def attach(cls, name: str | None = None) -> Self:
+        """Use a cluster that is already running: ``async with Cluster.attach("demo") as cluster``.
+
+        ``name`` is that of ``podwire --name``; the default is ``PODWIRE_CLUSTER``, or else
+        ``podwire``.  The cluster keeps running when the block exits.
+
+        Entering the block raises ``UsageError`` if the cluster is not running.
+        """
+        from podwire.emulator.testing.attached.backend import Attached
+
+        name = selected_cluster() if name is None else name
+        check_text("attach", name, "pass the name of a running cluster")
+        cluster = cls(name=name)
+        cluster._machines = Attached(name)
+        return cluster
 
     async def topology(self) -> Topology:
         """Return the machines, their interfaces and states, the links and the active faults."""

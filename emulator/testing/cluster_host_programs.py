@@ -15,7 +15,7 @@ from podwire.emulator.cluster.client.program_pods import (
 )
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.testing.advice import advised
-from podwire.emulator.testing.backends.processes import Processes
+from podwire.emulator.testing.backends.processes import RealTime
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import ClusterPrograms
@@ -62,7 +62,7 @@ class ClusterHostPrograms(ClusterPrograms):
         Raises ``PodwireError`` if the command exits before it listens, ``TimeoutError`` if it does
         not listen within 30 seconds, and ``UsageError`` if it does not exist, or in virtual time.
         """
-        if not isinstance(self._machines, Processes):
+        if not isinstance(self._machines, RealTime):
             raise UsageError("host programs cannot run in virtual time")
         host_programs.check_command(argv, options)
         numbers = host_programs.service_ports(port, ports)

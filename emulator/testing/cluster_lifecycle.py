@@ -11,7 +11,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.host.server_programs import untested_warning
-from podwire.emulator.testing.backends.processes import Processes
+from podwire.emulator.testing.backends.processes import Processes, RealTime
 from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection, show_warning
 from podwire.emulator.testing.journal import Journal
@@ -108,7 +108,7 @@ class ClusterLifecycle:
         cluster fails to start.
         """
         self._is_stopping = False
-        self._processes().start_now(outlive=outlive)
+        self._real_time().start_now(outlive=outlive)
         self._warn_about_version()
         return self
 
@@ -118,22 +118,22 @@ class ClusterLifecycle:
         Returns False if a background start is not possible; ``start`` then does all the work.
         Raises ``UsageError`` in virtual time.
         """
-        return self._processes().begin()
+        return self._processes("begin").begin()
 
     def give_up(self) -> None:
         """Cancel the startup that ``begin`` initiated, and remove the cluster.
 
         Raises ``UsageError`` in virtual time.
         """
-        self._processes().give_up()
+        self._processes("give_up").give_up()
 
     def begin_to_stop(self) -> None:
         """Begin stopping the cluster in the background; ``stop`` completes the shutdown.
 
         Raises ``UsageError`` in virtual time.
         """
+        self._processes("begin_to_stop").begin_to_stop()
         self._is_stopping = True
-        self._processes().begin_to_stop()
 
     def stop(self) -> None:
         """Stop the cluster that ``start`` started, and remove its files.
@@ -141,7 +141,7 @@ class ClusterLifecycle:
         Raises ``UsageError`` in virtual time.
         """
         self._is_stopping = True
-        self._processes().stop_now()
+        self._real_time().stop_now()
 
     def _warn_about_version(self) -> None:
         """Repeat the warning of ``podwire up``, whose output is not shown."""
@@ -149,8 +149,16 @@ class ClusterLifecycle:
         if "kubernetes" in control_plane and (text := untested_warning(control_plane["version"])):
             show_warning(text, RuntimeWarning)
 
-    def _processes(self) -> Processes:
-        if not isinstance(self._machines, Processes):
+    def _processes(self, method: str) -> Processes:
+        if not isinstance(machines := self._real_time(), Processes):
+            raise UsageError(
+                f"{method}() does not apply to an attached cluster, which is neither started nor "
+                "stopped: start() attaches, and stop() detaches"
+            )
+        return machines
+
+    def _real_time(self) -> RealTime:
+        if not isinstance(self._machines, RealTime):
             raise UsageError(
                 "start a cluster in virtual time with 'async with', inside podwire.run"
             )

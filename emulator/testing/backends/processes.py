@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from abc import abstractmethod
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -44,13 +45,68 @@ def _clean_up(directory: ClusterDirectory) -> None:
     directory.remove_kept_logs()
 
 
-class Processes(Machines):
+class RealTime(Machines):
+    """The processes of the cluster that has a name, however they were started."""
+
+    def __init__(self, name: str) -> None:
+        require_real_time()
+        self._name = name
+
+    @abstractmethod
+    def start_now(self, *, outlive: bool) -> None:
+        """Like ``start``, for synchronous code; with ``outlive``, they survive this process."""
+
+    @abstractmethod
+    def stop_now(self) -> None:
+        """Like ``stop``, for synchronous code."""
+
+    async def stop(self) -> None:
+        """See ``Machines``."""
+        await asyncio.to_thread(self.stop_now)
+
+    async def status(self) -> ClusterStatus:
+        """See ``Machines``."""
+        if self._initial is None:
+            raise not_running()
+        return await fetch_status(self._name)
+
+    @property
+    def kubeconfig(self) -> Path:
+        """See ``Machines``."""
+        return Path(self.initial_status["kubeconfig"])
+
+    def client(self) -> RestClient:
+        """See ``Machines``."""
+        return RestClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
+
+    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> RemoteNetwork:
+        """See ``Machines``."""
+
+        async def find() -> str:
+            name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
+            return str(self.machine(name or "")["control"])
+
+        return RemoteNetwork(find, f"{namespace}/{pod}")
+
+    def host_network(self) -> RemoteNetwork:
+        """See ``Machines``."""
+
+        async def find() -> str:
+            return str(self.machine(self.nodes[0])["control"])
+
+        return RemoteNetwork(find, "")
+
+    async def injector(self, api: RestClient) -> Injector:
+        """See ``Machines``."""
+        return injector_of(await self.status())
+
+
+class Processes(RealTime):
     """The processes of ``podwire up``."""
 
     def __init__(self, name: str, options: Sequence[str], *, disposable: bool = True) -> None:
         """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync."""
-        require_real_time()
-        self._name = name
+        super().__init__(name)
         fresh = ("--fresh",) if disposable else ()
         self._options = ("--name", name, "--detach", *fresh, "--only-new", *options)
         # True from a successful ``up`` to the end: the cluster of that name is this one.
@@ -74,17 +130,13 @@ class Processes(Machines):
             await self.stop()
             raise
 
-    async def stop(self) -> None:
-        """See ``Machines``."""
-        await asyncio.to_thread(self.stop_now)
-
     def begin(self) -> bool:
         """Begin a start that ``start_now`` completes; False if only that can do it."""
         self._starting = begin_podwire("up", *self._options, WITH_PARENT)
         return self._starting is not None
 
     def start_now(self, *, outlive: bool) -> None:
-        """Start them from code that is not asynchronous; ``outlive``: this process."""
+        """See ``RealTime``."""
         starting, self._starting = self._starting, None
         words = ("up", *self._options, *(() if outlive else (WITH_PARENT,)))
         if starting is None:
@@ -123,7 +175,7 @@ class Processes(Machines):
             asyncio.run(begin_to_stop(ClusterDirectory(self._name)))
 
     def stop_now(self) -> None:
-        """End them from code that is not asynchronous."""
+        """See ``RealTime``."""
         if self._is_foreign():
             return
         self._initial, self._is_started = None, False
@@ -138,39 +190,3 @@ class Processes(Machines):
     def _is_foreign(self) -> bool:
         """True if the name belongs to a user's cluster, which this object has not started."""
         return not self._is_started and holds_user_data(ClusterDirectory(self._name).path)
-
-    async def status(self) -> ClusterStatus:
-        """See ``Machines``."""
-        if self._initial is None:
-            raise not_running()
-        return await fetch_status(self._name)
-
-    @property
-    def kubeconfig(self) -> Path:
-        """See ``Machines``."""
-        return Path(self.initial_status["kubeconfig"])
-
-    def client(self) -> RestClient:
-        """See ``Machines``."""
-        return RestClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
-
-    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> RemoteNetwork:
-        """See ``Machines``."""
-
-        async def find() -> str:
-            name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
-            return str(self.machine(name or "")["control"])
-
-        return RemoteNetwork(find, f"{namespace}/{pod}")
-
-    def host_network(self) -> RemoteNetwork:
-        """See ``Machines``."""
-
-        async def find() -> str:
-            return str(self.machine(self.nodes[0])["control"])
-
-        return RemoteNetwork(find, "")
-
-    async def injector(self, api: RestClient) -> Injector:
-        """See ``Machines``."""
-        return injector_of(await self.status())

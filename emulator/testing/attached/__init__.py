@@ -1,0 +1,1 @@
+"""``Cluster.attach``: uses a cluster that is already running, and leaves it as it was."""
