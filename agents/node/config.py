@@ -112,6 +112,8 @@ class NodeConfig:
     # later ones, and the directory in which the node lists its host ports for the gateway.
     cluster_range: str = ""
     port_lists: Path | None = None
+    # It is a process of a supervisor: neither started separately, nor in virtual time.
+    is_supervised: bool = False
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
     # In a cluster on many machines: the names of the first nodes that joined, as one machine.

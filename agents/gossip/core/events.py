@@ -26,6 +26,13 @@ class MemberForgotten(NamedTuple):
     member: MemberRecord
 
 
+class MemberMoved(NamedTuple):
+    """A node has returned under its name at the address ``ip``."""
+
+    name: str
+    ip: int
+
+
 class NameTaken(NamedTuple):
     """Another address claims the name of a live member."""
 
@@ -105,6 +112,7 @@ class MessageRejected(NamedTuple):
 Event = (
     MemberChanged
     | MemberForgotten
+    | MemberMoved
     | NameTaken
     | Refuted
     | PathChanged

@@ -17,9 +17,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.gossip.core.events import MemberChanged, MemberForgotten, NameTaken, Refuted
+from podwire.agents.gossip.core.events import (
+    MemberChanged,
+    MemberForgotten,
+    MemberMoved,
+    NameTaken,
+    Refuted,
+)
 from podwire.agents.gossip.core.member import GONE, Suspicion, emit_alive
 from podwire.agents.gossip.core.messages import Alive, Dead, Suspect, emit_message
+from podwire.agents.gossip.core.seeds import Location, Seeds
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.tags import lacks_only_links
 from podwire.emulator.base.sharing import shared
@@ -77,8 +84,10 @@ class MemberTable:
         events: deque[Event],
         now: float,
         expected: Collection[MemberRecord] = (),
+        seeds: Seeds | None = None,
     ) -> None:
         self.own_name = own.name
+        self._seeds = seeds
         # The members that get DISTANT_S more to refute a suspicion, and whether all do.
         self.distant: set[str] = set()
         self.are_all_distant = False
@@ -170,7 +179,8 @@ class MemberTable:
     def notifies_all(self) -> bool:
         """True if this member sends its updates directly to every other member."""
         is_small = len(self._members) <= MAX_DIRECT
-        return self._settings.extensions and bool(self._planned) and is_small
+        is_node = bool(self._planned) or self._seeds is not None
+        return self._settings.extensions and is_node and is_small
 
     def names(self) -> list[str]:
         """The names of all members, the dead included until they are forgotten."""
@@ -217,6 +227,32 @@ class MemberTable:
                 # The message is outdated, as most are.
                 return
         record = _record_of(message)
+        location = self._locate(record)
+        if location is Location.OUTDATED:
+            if name == self.own_name and record.incarnation >= known_incarnation:
+                self._refute(record.incarnation, "")
+        elif location is Location.CURRENT and (known is None or known.ip != record.ip):
+            if known is not None:
+                self._events.append(MemberMoved(name, record.ip))
+            self._take_alive(message, now, by_itself=by_itself, is_free=True)
+            self._fail_previous_holder(record, now)
+        else:
+            self._take_alive(message, now, by_itself=by_itself, is_free=is_free)
+
+    def _locate(self, record: MemberRecord) -> Location:
+        if self._seeds is None:
+            return Location.UNKNOWN
+        return self._seeds.locate(record, self._members.get(record.name))
+
+    def _fail_previous_holder(self, record: MemberRecord, now: float) -> None:
+        """Mark a member as failed if a node has started at its address."""
+        for other in self.unsorted():
+            if (other.ip, other.port) == (record.ip, record.port) and other.name != record.name:
+                self.dead(Dead(other.incarnation, other.name, self.own_name), now)
+
+    def _take_alive(self, message: Alive, now: float, *, by_itself: bool, is_free: bool) -> None:
+        record = _record_of(message)
+        name, known = record.name, self._members.get(record.name)
         if known is None:
             if len(self._members) < MAX_MEMBERS:
                 self._members[name] = record
@@ -248,6 +284,7 @@ class MemberTable:
             ):
                 self._refute(record.incarnation, "")
             return
+        is_correction = self._corrects_plan(known, message)
         # A member that is long gone, or left for another address, starts with a new record.
         if record.incarnation <= known.incarnation and not (is_past or has_moved or is_correction):
             return
@@ -349,6 +386,8 @@ class MemberTable:
                     Alive(incarnation, name, record.ip, record.port, record.meta, record.versions),
                     now,
                 )
+            elif name != self.own_name and self._locate(record) is Location.OUTDATED:
+                continue
             elif record.state is MemberState.LEFT:
                 self.dead(Dead(incarnation, name, name), now)
             else:

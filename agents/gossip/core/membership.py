@@ -12,6 +12,7 @@ Source: hashicorp/memberlist, state.go; serf's reconnect.
 
 from __future__ import annotations
 
+import functools
 from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -21,6 +22,7 @@ from podwire.agents.gossip.core.connections import Connections
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import MessageRejected, TimeMissed
 from podwire.agents.gossip.core.health import Health
+from podwire.agents.gossip.core.joiner import Joiner
 from podwire.agents.gossip.core.links.router import Router
 from podwire.agents.gossip.core.member import GONE, Suspicion, emit_alive
 from podwire.agents.gossip.core.members import MemberTable
@@ -57,6 +59,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.messages import Message
     from podwire.agents.gossip.core.outbox import Datagram
+    from podwire.agents.gossip.core.seeds import Seeds
     from podwire.agents.gossip.core.streams import StreamMessage
 
 PORT: Final = 7946
@@ -76,6 +79,7 @@ class Membership:
 
     ``meta`` is the metadata it advertises, ``seeds`` are addresses (ip, port) where others may be.
     ``expected`` are members that start with it: they know each other, and this one, from the start.
+    A node that begins alone finds the others through ``node_seeds`` instead; see ``Joiner``.
     With ``routes``, a member that is a node (``NodeTags``) finds paths around broken links.
     """
 
@@ -94,6 +98,7 @@ class Membership:
         keys: KeyRing | None = None,
         label: bytes = b"",
         expected: Collection[MemberRecord] = (),
+        node_seeds: Seeds | None = None,
         routes: bool = False,
     ) -> None:
         settings = self._settings = settings or GossipSettings()
@@ -129,6 +134,7 @@ class Membership:
             events=self._events,
             now=now,
             expected=expected,
+            seeds=node_seeds,
         )
         # Random initial delays, so that members do not act in lockstep.
         probe_at = now + rng.random() * settings.probe_interval_s
@@ -164,6 +170,16 @@ class Membership:
         self._seeker = Seeker(self._table, seeds, rng, now)
         # True while this member waits for any seed to answer its ping.
         self._has_asked_all = False
+        self._joiner: Joiner | None = None
+        if node_seeds is not None:
+            self._joiner = Joiner(
+                self._table,
+                node_seeds,
+                self._outbox,
+                next_seq=self._prober.next_seq,
+                join=functools.partial(self._sync, join=True),
+                now=now,
+            )
 
     def _broadcast_queue(self) -> BroadcastQueue:
         return BroadcastQueue(
@@ -378,6 +394,8 @@ class Membership:
 
     def _answer(self, ping: Ping, ip: int, port: int, now: float) -> None:
         self._table.heard(ping.source_node, ip)
+        if self._joiner is not None:
+            self._joiner.pinged(ping, now)
         notice = self._table.death_notice(ping.source_node, ip) if self._settings.extensions else ()
         if ping.is_link_test:
             via = ip if ping.via == self.own.ip else ping.via
@@ -393,6 +411,8 @@ class Membership:
             self._has_asked_all = False
             if not self.is_informed:
                 self._sync(ip, port, now, join=True)
+        if self._joiner is not None:
+            self._joiner.acked(ack.seq, now)
         if ack.seq < PROBE_SEQUENCES:
             self._prober.acked(ack.seq, now, ack.payload)
         elif self._router is not None:
@@ -498,6 +518,9 @@ class Membership:
             if isinstance(message, PushPull):
                 is_joining = join and self._seeker.is_new
                 self._merge(message, ip, self._own_time(now), is_joining=is_joining)
+                if join and self._joiner is not None:
+                    self._joiner.merged(self._own_time(now))
+                    self._announce_to_all()
             elif isinstance(message, ErrorResponse):
                 reason = f"the peer rejected our message: {message.reason}"
                 self._events.append(MessageRejected(ip, port, reason))
@@ -548,6 +571,8 @@ class Membership:
             times.append(self._gossip_at)
         if self._router is not None:
             times.append(self._router.get_timer())
+        if self._joiner is not None:
+            times.append(self._joiner.get_timer())
         return self._time.set_timer(min(times))
 
     @property
@@ -562,6 +587,8 @@ class Membership:
         self._size = self._table.size(now)
         self._table.handle_timer(now)
         self._prober.handle_timer(now)
+        if self._joiner is not None:
+            self._joiner.handle_timer(now)
         if self._seeker.next_at <= now:
             self._seek(now)
         if self._sync_at <= now:

@@ -127,7 +127,7 @@ class Prober:
         """Ping for another member; ``ip`` and ``port`` are where it wants the answer."""
         if len(self._relayed) >= MAX_RELAYED:
             return
-        seq = self._next_seq()
+        seq = self.next_seq()
         until = now + self._settings.probe_timeout_s
         self._relayed[seq] = _Relayed(ip, port, request.seq, request.nack, until)
         ping = self._ping(request.node, seq)
@@ -202,7 +202,7 @@ class Prober:
                 self._start(member, now, is_periodic=True)
 
     def _start(self, member: MemberRecord, now: float, *, is_periodic: bool) -> None:
-        settings, seq = self._settings, self._next_seq()
+        settings, seq = self._settings, self.next_seq()
         # Lifeguard: an unhealthy member waits longer.  memberlist extends only the interval.
         patience = self._health.score + 1
         until = now + settings.probe_interval_s * patience
@@ -285,7 +285,8 @@ class Prober:
             or (not is_suspected and links.is_probed_by_others(member, now))
         )
 
-    def _next_seq(self) -> int:
+    def next_seq(self) -> int:
+        """Return an unused sequence number for a ping."""
         self._seq = (self._seq + 1) % PROBE_SEQUENCES
         return self._seq
 

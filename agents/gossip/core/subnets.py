@@ -65,6 +65,11 @@ class SubnetPlan(NamedTuple):
         """The first subnet of the node's share."""
         return self._subnet(self.number % self.total)
 
+    def firsts_of_others(self) -> list[Prefix]:
+        """Return the first subnet of each other node's share."""
+        numbers = range(min(self.nodes, self.total))
+        return [self._subnet(number) for number in numbers if number != self.number]
+
     def accepts(self, subnet: Prefix) -> bool:
         """True if ``subnet`` is one of them."""
         return subnet.length == self.length and subnet.network in self.pod_cidr

@@ -3,59 +3,49 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import functools
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import (
-    KeysChanged,
-    MemberChanged,
-    MessageRejected,
-    NameTaken,
-    PathChanged,
-    Refuted,
-    TimeMissed,
-    UserEventReceived,
-)
+from podwire.agents.gossip.core.events import KeysChanged, MemberChanged, PathChanged
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.membership import PORT, Membership
 from podwire.agents.gossip.core.messages import MAX_META, PLAIN_VERSIONS, SERF_VERSIONS
 from podwire.agents.gossip.core.routing import PodRoutes
+from podwire.agents.gossip.core.seeds import Seeds
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.serf.rpc import PORT as RPC_PORT
-from podwire.agents.gossip.core.streams import REMEMBERED, MemberState
+from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
-from podwire.agents.gossip.core.tags import NodeTags, parse_tags
+from podwire.agents.gossip.core.tags import parse_tags
 from podwire.agents.gossip.node import reports
+from podwire.agents.gossip.node.addresses import NodeAddresses
 from podwire.agents.gossip.node.command import SERF
 from podwire.agents.gossip.node.daemon import GossipDaemon
+from podwire.agents.gossip.node.event_log import EventLog
 from podwire.agents.gossip.node.families import Dataplanes
 from podwire.agents.gossip.node.host_sockets import HostSockets
-from podwire.agents.gossip.node.initial_members import initial_members, tags_of
+from podwire.agents.gossip.node.initial_members import begins_alone, initial_members, tags_of
 from podwire.agents.gossip.node.pods import RoutedPods
 from podwire.agents.gossip.node.reports import STATES
+from podwire.agents.gossip.node.reservations import SUBNET_FILE, reserved_subnets
 from podwire.agents.gossip.node.serf import SerfTools
 from podwire.agents.gossip.node.subnets import OwnSubnets
 from podwire.agents.gossip.node.tunnel_watch import TunnelWatch
 from podwire.agents.gossip.settings import GOSSIP
 from podwire.agents.node.core.annotations import pod_cidr_annotation
-from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.net.topology import mac_of
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.agents.gossip.node.keys import KeyFile
     from podwire.agents.gossip.settings import GossipNetworkSettings
+    from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
@@ -66,9 +56,10 @@ if TYPE_CHECKING:
 # What members on the host reach.
 HOST_PORTS: Final[tuple[tuple[str, int], ...]] = (("tcp", PORT), ("udp", PORT))
 KEY_FILE: Final = "var/lib/gossip/keys.json"
-SUBNET_FILE: Final = "var/lib/gossip/subnet"
 # After a restart a node checks that its subnet is still free; without a response it assumes so.
 PEER_CHECK_S: Final = 1.0
+# How long a node of a new cluster waits for the routes to the nodes that start with it.
+DISCOVERY_S: Final = 10.0
 # Who is notified when this node stops: members outside the cluster, and nodes.
 MAX_LEAVE: Final = 32
 LEAVE_NODES: Final = 3
@@ -92,23 +83,27 @@ class GossipNode(NodeNetwork):
         self._env = machine.unit_env(GOSSIP, machine.env)
         self._dataplane = Dataplanes(network, machine)
         versions = SERF_VERSIONS if network.serf else PLAIN_VERSIONS
-        initial = initial_members(tuple(config.nodes), network, versions)
-        self._nodes = initial.nodes.copy()
-        self._directory = initial.directory.copy()
-        self._seeds = initial.seeds
-        own = self._nodes.entries.get(config.name)
-        if own is None:
+        names = [node.name for node in config.nodes]
+        if config.name not in names:
             raise UsageError(f"node {config.name} is not in the cluster file")
-        self._own = own
+        number = names.index(config.name)
+        self._is_separate = config.find_nodes is not None
+        self._begins_alone = begins_alone(config)
+        planned_nodes = (config.nodes[number],) if self._is_separate else tuple(config.nodes)
+        initial = initial_members(planned_nodes, network, versions)
+        self._log = EventLog(self._env, config.gateway)
+        self._addresses: NodeAddresses = NodeAddresses(
+            machine, initial, member=lambda name: self._member.member(name), warn=self._log.warn
+        )
+        self._seeds = initial.seeds
+        self._own = self._addresses.own
         self.plugin = self._pods = pods = RoutedPods(
             machine.kernel, config.root, network, mtu=self._dataplane.mtu
         )
         self._keys = self._key_file()
-        names = [node.name for node in config.nodes]
+        plan = SubnetPlan(network.pod_cidr, network.subnet_len, number, len(names))
         self._subnets = OwnSubnets(
-            SubnetPlan(
-                network.pod_cidr, network.subnet_len, names.index(config.name), len(config.nodes)
-            ),
+            plan,
             config.root / SUBNET_FILE,
             pods,
             self._dataplane,
@@ -117,12 +112,17 @@ class GossipNode(NodeNetwork):
             known=self._known_subnets,
             announce=self._announce,
             renew_pods=machine.renew_pods,
+            reserved=(lambda: reserved_subnets(config.root, plan)) if self._is_separate else None,
         )
         others = dict(initial.records)
         planned = others.pop(config.name)
         # It takes a subnet when it has heard of those of others.
-        self._checks_peers = config.joins_later or bool(self._subnets.remembered())
-        if self._checks_peers:
+        self._checks_peers = (
+            self._is_separate or config.joins_later or bool(self._subnets.remembered())
+        )
+        if self._begins_alone:
+            others = {}
+        elif self._checks_peers:
             # Their subnets may have changed, so any record that they send supersedes this one.
             others = {
                 name: record._replace(incarnation=0, meta=b"") for name, record in others.items()
@@ -136,22 +136,30 @@ class GossipNode(NodeNetwork):
         self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
         self._update: asyncio.Handle | None = None
         self._has_state = asyncio.Event()
-        self._notes = RateLimitedWarnings()
+        # Set unless this node lacks the routes to nodes that start together with it.
+        self._has_all_routes = asyncio.Event()
+        if not self._begins_alone or self._is_separate or config.joins_later:
+            self._has_all_routes.set()
         self._running: asyncio.Task[None] | None = None
         # Why this node does not take part any more.
         self._end = ""
 
-    def _create_member(self, meta: bytes, expected: Iterable[MemberRecord]) -> None:
+    def _create_member(self, meta: bytes, expected: Collection[MemberRecord]) -> None:
         """Create the state of one run of the daemon."""
         machine, network, env = self._machine, self._network, self._env
         config = machine.config
-        self._member = (SerfMember if network.serf else Membership)(
+        seeds, node_seeds = self._seeds, None
+        if self._begins_alone:
+            seeds = tuple((member.ip, member.port) for member in expected)
+            node_seeds = Seeds(self._addresses.look_up_seeds, can_move=self._is_separate)
+        self._member: Membership = (SerfMember if network.serf else Membership)(
             config.name,
             self._planned.ip,
             rng=env.rng,
             now=asyncio.get_running_loop().time(),
             meta=meta,
-            seeds=self._seeds,
+            seeds=seeds,
+            node_seeds=node_seeds,
             settings=network.settings,
             versions=self._planned.versions,
             expected=tuple(expected),
@@ -162,7 +170,7 @@ class GossipNode(NodeNetwork):
         self._daemon = GossipDaemon(
             self._member,
             machine.sockets,
-            self._directory,
+            self._addresses.directory,
             HostSockets(self._own.underlay, env.guard),
             env.log,
             ip=config.ip,
@@ -186,8 +194,8 @@ class GossipNode(NodeNetwork):
                 self._member,
                 env,
                 update=self._daemon.update,
-                address_of=self._address,
-                real=self._directory.real,
+                address_of=self._addresses.of_member,
+                real=self._addresses.directory.real,
                 # The node's own programs, and those of the host, which come from the gateway.
                 clients=("127.0.0.1", format_ip(config.ip), format_ip(config.gateway)),
                 on_name_lost=self._name_lost,
@@ -197,12 +205,8 @@ class GossipNode(NodeNetwork):
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Serve until cancelled."""
-        self._directory.add(parse_ip(self._own.underlay), self._machine.config.ip)
-        self._machine.nodes_changed(self._other_nodes(), [])
+        self._addresses.start()
         await self._machine.supervise(GOSSIP, daemon_env(GOSSIP), self._run_daemon, None)
-
-    def _other_nodes(self) -> list[UnderlayEntry]:
-        return [node for node in self._nodes.entries.values() if node is not self._own]
 
     def _restart(self) -> None:
         """Rejoin through the members that were alive, as serf does with its snapshot."""
@@ -222,7 +226,7 @@ class GossipNode(NodeNetwork):
         else:
             self._has_run = True
             self._dataplane.start()
-            if not self._checks_peers or not self._other_nodes():
+            if not self._checks_peers or not self._addresses.others():
                 self._subnets.start(self._now())
         for member in self._member.members():
             self._routes.update(member)
@@ -243,24 +247,20 @@ class GossipNode(NodeNetwork):
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
         for node in gone:
-            if node.name in self._nodes.entries and node.name != self._own.name:
-                self._nodes.remove(node.name)
+            if self._addresses.is_other_node(node.name):
                 self._member.mark_left(node.name, now=self._now())
                 self._daemon.update()
-                self._directory.remove(parse_ip(node.ip))
+                self._addresses.remove(node)
 
     async def leave(self) -> None:
         """Announce leaving, so that no member considers this node failed."""
-        members = self._member.members()
+        alive = [each for each in self._member.members() if each.state is MemberState.ALIVE]
         # All members that are no nodes of this cluster, and some nodes, which notify the others.
-        external = [m for m in members if m.state is MemberState.ALIVE and not self._is_node(m)]
+        external = [each for each in alive if not self._addresses.is_node(each)]
         targets = {m.name: m for m in (*external[:MAX_LEAVE], *self._member.choose(LEAVE_NODES))}
         self._member.leave_now(targets.values(), now=self._now())
         self._daemon.update()
         await asyncio.sleep(SENDING_S)
-
-    def _is_node(self, member: MemberRecord) -> bool:
-        return self._directory.emulated(member.ip) is not None
 
     def _name_lost(self, vote: str) -> None:
         """Another member keeps the name of this one, as with serf."""
@@ -291,6 +291,11 @@ class GossipNode(NodeNetwork):
         if not self._subnets.current:
             await wait_for_event(self._has_state, PEER_CHECK_S)
             self._subnets.start(self._now())
+        if not self._has_all_routes.is_set():
+            # In a resumed cluster, nodes may be powered off or partitioned.
+            limit_s = PEER_CHECK_S if self._checks_peers else DISCOVERY_S
+            await wait_for_event(self._has_all_routes, limit_s)
+            self._has_all_routes.set()
         env.ready(f"pods get addresses from {self._dataplane.in_use(self._subnets.current)[0]}")
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)
@@ -334,90 +339,21 @@ class GossipNode(NodeNetwork):
             self._serf.event(event)
         if self._member.is_informed:
             self._has_state.set()
+        self._log.write(self._member, event)
         match event:
-            case MemberChanged(member, before, accuser):
-                if before is not member.state:
-                    text = reports.state_change(self._member, member.name, accuser)
-                    self._env.log_event(f"member {STATES[member.state]}", text)
-                if member.state is not MemberState.SUSPECT:
-                    is_alive = member.state is MemberState.ALIVE
-                    self._env.note_state("member", member.name, is_up=is_alive)
-                    # A suspected member keeps its routes.
-                    if is_alive:
-                        self._learn(member)
-                    self._routes.update(member)
-                    self._update_soon()
-            case NameTaken(name, ip, _, (claimed_by, _)):
-                text = (
-                    f"{format_ip(claimed_by)} claims the name {name}, which {format_ip(ip)} also "
-                    "uses"
-                )
-                self._note(name, f"{text}; rename one of them")
-            case MessageRejected(ip, port, reason):
-                # Programs of the host come from the gateway, each from a separate port.
-                sender = "a program on the host" if ip == self._machine.config.gateway else ""
-                sender = sender or f"{format_ip(ip)}:{port}"
-                self._note(format_ip(ip), f"rejected a message from {sender}: {reason}")
-            case TimeMissed(seconds):
-                what = f"was paused for {seconds:.1f} s" if seconds > 0 else "detected a clock jump"
-                self._note("time", f"this node {what}; other members may have marked it as failed")
+            # A suspected member keeps its routes.
+            case MemberChanged(member) if member.state is not MemberState.SUSPECT:
+                if member.state is MemberState.ALIVE:
+                    self._addresses.learn(member)
+                self._routes.update(member)
+                self._update_soon()
             case KeysChanged(keys) if self._keys is not None:
                 self._keys.save(keys)
-                self._env.log_event("keys changed", f"this node now has {len(keys)}")
-            case PathChanged(name, helper):
-                self._env.log_event("path changed", reports.path_change(self._member, name, helper))
+            case PathChanged():
                 self._update_soon()
-            case UserEventReceived(name, payload):
-                text = payload.decode("utf-8", "backslashreplace")
-                self._env.log_event("serf event", f"{name} {text}".rstrip())
-            case Refuted(accuser):
-                self._env.log_event("refuted", f"{accuser or 'an old message'}: this node is alive")
-
-    def _note(self, about: str, text: str) -> None:
-        """Log a problem, but not each time, and show it in the status for a while."""
-        line = self._notes.add(about, text, self._now())
-        if line is not None:
-            self._env.log.warning("%s", line)
-
-    def _learn(self, member: MemberRecord) -> None:
-        """Report the real address of a node that is not in the cluster file, or has another."""
-        try:
-            tags = NodeTags.parse(member.meta)
-        except GossipMessageError:
-            return
-        if tags is None or member.name == self._own.name:
-            return
-        entry = _entry_of(member.name, member.ip, tags)
-        owner = self._owner_of(entry)
-        if owner:
-            self._note(entry.ip, f"{member.name} claims {entry.ip}, the address of {owner}")
-        elif self._nodes.entries.get(member.name) != entry:
-            self._nodes.put(entry)
-            self._directory.add(member.ip, tags.ip)
-            self._machine.nodes_changed([entry], [])
-
-    def _owner_of(self, entry: UnderlayEntry) -> str:
-        """The name of another node that has the emulated address of ``entry``, or ""."""
-        for name in self._nodes.names_at(entry.ip):
-            if name != entry.name:
-                record = self._member.member(name)
-                # Until its first message, the cluster file implies that it is alive.
-                if record is None or record.state in (MemberState.ALIVE, MemberState.SUSPECT):
-                    return name
-        return ""
-
-    def _address(self, member: MemberRecord) -> int:
-        """The emulated address of a node, the real one of other members."""
-        if member.state in GONE:
-            # Another node can have its real address by now.
-            with contextlib.suppress(GossipMessageError):
-                tags = NodeTags.parse(member.meta)
-                if tags is not None:
-                    return tags.ip
-        return self._directory.emulated(member.ip) or member.ip
 
     def _shown_address(self, member: MemberRecord) -> str:
-        return f"{format_ip(self._address(member))}:{member.port}"
+        return f"{format_ip(self._addresses.of_member(member))}:{member.port}"
 
     def _update_soon(self) -> None:
         """Update the kernel's routes once, however many members change now."""
@@ -432,6 +368,10 @@ class GossipNode(NodeNetwork):
         self._member.notify()
         for subnet, owner in self._routes.lost:
             self._subnets.leave(subnet, owner, self._now())
+        if not self._has_all_routes.is_set() and all(
+            self._routes.next_hop(node.name) for node in self._addresses.others()
+        ):
+            self._has_all_routes.set()
 
     # -- what can be seen --------------------------------------------------------------------------
 
@@ -458,11 +398,8 @@ class GossipNode(NodeNetwork):
         """The tunnel and the routes to the members, and the links of the pods."""
         if not self._has_run:
             return ()
-        entries = self._nodes.entries
-        first, *others = self._dataplane.wants(
-            lambda name: entries[name].ip_number if name in entries else 0
-        )
-        sessions = reports.member_sessions(self._member, self._address, self._now())
+        first, *others = self._dataplane.wants(self._addresses.of_node)
+        sessions = reports.member_sessions(self._member, self._addresses.of_member, self._now())
         return [first._replace(sessions=sessions), *others, self._pods.wants()]
 
     def reasons(self, question: Question) -> Iterator[Reason]:
@@ -495,7 +432,7 @@ class GossipNode(NodeNetwork):
         if self._end:
             return [self._end]
         faults = reports.member_faults(self._member)
-        faults += self._notes.current(self._now())
+        faults += self._log.warnings()
         faults += reports.path_faults(self._member)
         if not self._member.report_fits:
             faults.append(
@@ -504,17 +441,3 @@ class GossipNode(NodeNetwork):
             )
         faults += self._routes.problems
         return [*faults, *self._subnets.moves(self._now())]
-
-
-@functools.lru_cache(REMEMBERED)
-def _entry_of(name: str, ip: int, tags: NodeTags) -> UnderlayEntry:
-    """The addresses of a node with these tags."""
-    return UnderlayEntry(
-        name,
-        format_ip(tags.ip),
-        format_mac(mac_of(tags.ip)),
-        format_ip(ip),
-        tags.vxlan_port,
-        tags.carrier_port,
-        ip6=format_ip(tags.ip6) if tags.ip6 else "",
-    )

@@ -1,8 +1,8 @@
-"""The nodes' initial records and addresses, which every node derives from the cluster file."""
+"""What a node knows at its start: only itself and its seeds, or all nodes of the cluster file."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.membership import PORT
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
@@ -16,8 +16,20 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.gossip.settings import GossipNetworkSettings
+    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.net.addr import Prefix
+
+# Up to this many nodes that start together discover each other.  That takes CPU time for each pair.
+MAX_DISCOVERING: Final = 8
+
+
+def begins_alone(config: NodeConfig) -> bool:
+    """Return False if the node's member table is preloaded from the cluster file."""
+    if config.find_nodes is not None:
+        return True
+    is_on_one_segment = not config.topology.is_routed and not config.cluster_range
+    return config.is_supervised and is_on_one_segment and len(config.nodes) <= MAX_DISCOVERING
 
 
 def tags_of(

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.gossip.core.subnets import KEEP_EMPTY_S, Known, SubnetPlan
-from podwire.emulator.base.errors import UsageError
+from podwire.agents.gossip.node.reservations import read_subnets
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import logging
@@ -18,16 +17,20 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.node.families import Dataplanes
     from podwire.agents.gossip.node.pods import RoutedPods
+    from podwire.emulator.net.addr import Prefix
 
 # How long status reports that pods had to move.
 REPORT_MOVES_S: Final = 300.0
+# After this many choices that another node made at the same moment, gossip settles the conflict.
+MAX_CLAIMS: Final = 16
 
 
 class OwnSubnets:
     """The subnets of one node.
 
     ``known`` returns those of others, ``announce`` advertises a change, and ``renew_pods``
-    makes the kubelet give pods new sandboxes.
+    makes the kubelet give pods new sandboxes.  ``reserved`` returns those that others have outside
+    gossip; see ``reservations``.
     """
 
     def __init__(
@@ -42,7 +45,9 @@ class OwnSubnets:
         known: Callable[[], Known],
         announce: Callable[[tuple[Prefix, ...]], None],
         renew_pods: Callable[[Iterable[str]], None],
+        reserved: Callable[[], frozenset[Prefix]] | None = None,
     ) -> None:
+        self._reserved = reserved
         self._plan = plan
         self._file = KeptFile(path, log)
         self._pods = pods
@@ -70,11 +75,7 @@ class OwnSubnets:
 
     def remembered(self) -> tuple[Prefix, ...]:
         """The subnets from before a restart."""
-        try:
-            subnets = [Prefix.parse(line) for line in self._file.path.read_text().split()]
-        except (OSError, ValueError, UsageError):
-            return ()
-        return tuple(subnet for subnet in subnets if self._plan.accepts(subnet))
+        return tuple(filter(self._plan.accepts, read_subnets(self._file.path)))
 
     def start(self, now: float) -> None:
         """Take the subnet from before a restart, or the first of the node's share.
@@ -91,12 +92,29 @@ class OwnSubnets:
                 self._moves[text] = now + REPORT_MOVES_S
         if not free:
             first = self._plan.first
-            chosen = first if first not in known.taken else self._choose(known)
+            is_free = self._reserved is None and first not in known.taken
+            chosen = first if is_free else self._choose(known)
             free = [chosen or first]
         self._set((free[0],))
 
-    def _choose(self, known: Known, *own: Prefix) -> Prefix | None:
-        return self._plan.choose((*self.current, *own), known, self._rng)
+    def _choose(self, known: Known) -> Prefix | None:
+        """Return a free subnet, or None.
+
+        With reservations, a node stores its choice and then reads those of the others again.  Of
+        two nodes that choose together, at least one notices; a lock could be held by a frozen node.
+        """
+        if self._reserved is None:
+            return self._plan.choose(self.current, known, self._rng)
+        reserved = known.reserved | self._reserved()
+        for _ in range(MAX_CLAIMS):
+            subnet = self._plan.choose(self.current, Known(known.taken, reserved), self._rng)
+            if subnet is None or subnet in reserved:
+                break
+            self._store((*self.current, subnet))
+            reserved = known.reserved | self._reserved()
+            if subnet not in reserved:
+                break
+        return subnet
 
     def _set(self, subnets: tuple[Prefix, ...]) -> None:
         """Use these subnets; raises UsageError if they are too many to advertise."""
@@ -104,6 +122,9 @@ class OwnSubnets:
         self._pods.subnets = subnets
         self._shared = None
         self._dataplane.set_subnets(subnets)
+        self._store(subnets)
+
+    def _store(self, subnets: tuple[Prefix, ...]) -> None:
         self._file.write("".join(f"{subnet}\n" for subnet in subnets))
 
     def _take(self) -> None:

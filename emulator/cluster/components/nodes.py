@@ -181,7 +181,7 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
     after_s = size * START_OF_A_NODE_S if env.gathers else 0.0
     collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:
-        await run_node(config, env)
+        await run_node(replace(config, is_supervised=True), env)
     finally:
         collecting.cancel()
 

@@ -1,0 +1,35 @@
+"""The subnets that separately started nodes keep while they are stopped.
+
+Gossip reports only the subnets of nodes that run and can be reached.  Each node also stores its
+subnets on its disk, in the cluster's directory, where the others check before they take a new one.
+No route is ever derived from these files.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from podwire.agents.gossip.core.subnets import SubnetPlan
+
+SUBNET_FILE: Final = "var/lib/gossip/subnet"
+
+
+def read_subnets(path: Path) -> list[Prefix]:
+    """Return the subnets in a node's file; none if it is missing or invalid."""
+    try:
+        return [Prefix.parse(line) for line in path.read_text().split()]
+    except (OSError, ValueError, UsageError):
+        return []
+
+
+def reserved_subnets(own_root: Path, plan: SubnetPlan) -> frozenset[Prefix]:
+    """Return the subnets that other nodes have stored, or will take at their first start."""
+    paths = set(own_root.parent.glob(f"*/{SUBNET_FILE}")) - {own_root / SUBNET_FILE}
+    stored = (subnet for path in paths for subnet in read_subnets(path))
+    return frozenset((*stored, *plan.firsts_of_others()))
