@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
-  differential conformance upstream clients \
+  component-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
@@ -248,6 +248,14 @@ judge: setup
 routing-judge: SEEDS ?= 0:1000
 routing-judge: setup
 	$(BIN)/python -m tests.routing_judge --seeds $(SEEDS) --jobs $(CPUS)
+
+# Separately started components under generated faults.  A sequence mostly waits for timers.
+component-judge: SEEDS ?= 0:5
+component-judge: DRIVER ?= processes
+component-judge: JOBS ?= $$(($(CPUS) * 2))
+component-judge: setup
+	$(BIN)/python -m tests.component_judge --driver $(DRIVER) --seeds $(SEEDS) --jobs $(JOBS) \
+	  $(if $(NETWORKS),--networks $(NETWORKS))
 
 # The built-in control plane compared with the real one: all scenarios, or SCENARIOS, and SEEDS.
 differential: SEEDS ?= 0:40

@@ -1,0 +1,20 @@
+"""Judges separately started components under generated sequences of faults.
+
+``python -m tests.component_judge --seeds 0:5`` runs these seeds on each pod network with plain
+processes, and ``--driver compose`` runs them with compose.yaml.  The criteria:
+
+- No component exits unless a step stops it, and no log has a traceback.
+- In a ``repair`` step, ``diagnose`` names each broken component, and prints no command for a
+  healthy one.  Each command, typed as printed, repairs its component and touches no other.
+- In a ``verify`` step, which also ends each sequence, the cluster converges:
+
+  - Exactly the expected nodes exist and are ready, and a new pod starts on each.
+  - No object is lost or replaced.
+  - Each node has kept its emulated address, its subnet and its blocks, and shares none of them.
+  - Every pod gets a response from every other, resolves a Service's name, and reaches the Service.
+  - ``diagnose`` finds no problem.
+
+``sequences`` generates the steps.  ``runner`` applies them through a ``driver``, which is
+``processes`` or ``containers``.  ``observer`` runs where the cluster's directory is, and reports
+the facts that ``checks`` compares with the criteria.  ``workload`` has the objects that it creates.
+"""

@@ -1,0 +1,62 @@
+"""The objects that a sequence creates, and the probes that its pods run."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+SERVICE: Final = "web"
+_PORT: Final = 8080
+_LABELS: Final = {"app": SERVICE}
+
+
+class Probe(NamedTuple):
+    """A command in a pod, and its correct outputs."""
+
+    command: str
+    accepted: tuple[str, ...]
+
+
+def _manifest(kind: str, name: str, **fields: Any) -> dict[str, Any]:
+    metadata = {"name": name, "namespace": "default", "labels": _LABELS}
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
+
+
+def config_map(name: str) -> dict[str, Any]:
+    return _manifest("ConfigMap", name)
+
+
+def service() -> dict[str, Any]:
+    ports = [{"port": 80, "targetPort": _PORT}]
+    return _manifest("Service", SERVICE, spec={"selector": _LABELS, "ports": ports})
+
+
+def pod(name: str, node: str) -> dict[str, Any]:
+    """Return a pod that serves its own name, and is never evicted."""
+    server = {
+        "name": "server",
+        "image": "registry.k8s.io/e2e-test-images/agnhost:2.52",
+        "args": ["netexec", f"--http-port={_PORT}"],
+    }
+    client = {"name": "client", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
+    spec = {
+        "nodeName": node,
+        "containers": [server, client],
+        "tolerations": [{"operator": "Exists"}],
+    }
+    return _manifest("Pod", name, spec=spec)
+
+
+def probes(pod_addresses: dict[str, str], service_address: str) -> list[Probe]:
+    """Return what each pod runs.  A response from the wrong pod is not accepted."""
+    curl = "curl -sS -m 2"
+    lookup = f"dig +short +time=2 +tries=1 {SERVICE}.default.svc.cluster.local"
+    return [
+        *(Probe(f"{curl} {ip}:{_PORT}/hostname", (name,)) for name, ip in pod_addresses.items()),
+        Probe(lookup, (service_address,)),
+        Probe(f"{curl} {SERVICE}/hostname", tuple(pod_addresses)),
+    ]
+
+
+def script_of(all_probes: list[Probe]) -> str:
+    """Return a shell script that prints one line for each probe."""
+    return "\n".join(f"echo $({probe.command} 2>&1)" for probe in all_probes)
