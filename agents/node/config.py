@@ -219,9 +219,12 @@ class NodeConfig:
         return self.machine.kind == "node"
 
     def is_node(self, host: str) -> bool:
-        """Whether a real address is that of a node in the cluster file, and of nothing else."""
-        others = (*self.nodes, *self.machines)
-        return not self.shared_host and any(entry.underlay == host for entry in others)
+        """Whether a real address is that of a known node, and of nothing else."""
+        if self.shared_host:
+            return False
+        nodes = self.nodes if self.find_nodes is None else self.find_nodes()
+        machines = self.machines if self.find_machines is None else self.find_machines()
+        return host == self.host or any(entry.underlay == host for entry in (*nodes, *machines))
 
     def runs_same_release(self, host: str) -> bool:
         """Whether the peer at a real address is known to accept unsegmented GSO packets."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.core.peer_claims import PeerClaims
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import mac_of
@@ -38,13 +39,17 @@ class Peers:
         self._driver = driver
         self._links = links
         self._own = own
+        own_socket = config.host, config.carrier_port
+        self._claims = PeerClaims(own_socket, shared_host=config.shared_host)
         # Names of nodes whose entry was removed.
         self._left: set[str] = set()
         # The addresses of learned peers, by the source of their first datagram.
         self._learned: dict[Address, int] = {}
 
-    def change(self, up: list[UnderlayEntry], removed: list[UnderlayEntry]) -> None:
-        """Apply reported changes."""
+    def change(
+        self, up: list[UnderlayEntry], removed: list[UnderlayEntry]
+    ) -> tuple[list[UnderlayEntry], list[UnderlayEntry]]:
+        """Apply reported changes; return the machines that were set, and those that were lost."""
         for entry in removed:
             self._left.add(entry.name)
             # A node that was removed and one that lost power look the same from here.
@@ -55,6 +60,13 @@ class Peers:
             if entry.name in self._left:
                 self._left.remove(entry.name)
                 self._env.log_event("node is back", f"{entry.name} ({entry.ip})")
+        current, outdated = self._claims.apply(up, removed)
+        for entry in outdated:
+            self._driver.del_peer(entry.ip_number)
+        lost = {entry.ip: entry for entry in outdated}
+        for entry in current:
+            if lost.pop(entry.ip, None) is not None:
+                self._env.log.info("%s is now at the host address %s", entry.name, entry.underlay)
             if self._learned:
                 self._forget_learned(entry)
             try:
@@ -67,6 +79,7 @@ class Peers:
                 )
             except UsageError as error:
                 self._env.log.error("ignoring peer %s: %s", entry.name, error)
+        return current, list(lost.values())
 
     def real_address(self, ip: str) -> str | None:
         """The real address of a node, by its emulated one; None if it is not known."""

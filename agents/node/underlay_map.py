@@ -8,6 +8,7 @@ node's process has ended, like a switch port that loses its link.
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import functools
 import json
@@ -76,6 +77,11 @@ class UnderlayEntry:
         """``mac``, parsed; UsageError if it is invalid."""
         return parse_mac(self.mac)
 
+    @property
+    def socket(self) -> tuple[str, int]:
+        """The host address and port that identify it as a sender."""
+        return self.underlay, self.carrier_port
+
     def value(self) -> bytes:
         # Nodes of earlier releases reject unknown fields.
         fields = {name: each for name, each in asdict(self).items() if each or name != "ip6"}
@@ -112,8 +118,12 @@ def expect(entries: Iterable[UnderlayEntry]) -> None:
 def changes(
     old: Mapping[bytes, UnderlayEntry], new: Mapping[bytes, UnderlayEntry]
 ) -> tuple[list[UnderlayEntry], list[UnderlayEntry]]:
-    """Return the (updated, removed) entries that turn ``old`` into ``new``."""
-    updated = [entry for key, entry in new.items() if old.get(key) != entry]
+    """Return the (updated, removed) entries that turn ``old`` into ``new``.
+
+    Entries that share a socket always count as updated, because their order decides who has it.
+    """
+    claims = collections.Counter(entry.socket for entry in new.values())
+    updated = [each for key, each in new.items() if old.get(key) != each or claims[each.socket] > 1]
     removed = [entry for key, entry in old.items() if key not in new]
     return updated, removed
 
@@ -122,13 +132,13 @@ def _without_stale(
     entries: Mapping[bytes, UnderlayEntry], planned: Collection[UnderlayEntry]
 ) -> dict[bytes, UnderlayEntry]:
     """Drop the entries that give a planned machine another socket, or its socket to another."""
-    sockets = {each.name: (each.underlay, each.carrier_port) for each in planned}
+    sockets = {each.name: each.socket for each in planned}
     owners = {socket: name for name, socket in sockets.items()}
     return {
         key: each
         for key, each in entries.items()
-        for socket in [(each.underlay, each.carrier_port)]
-        if sockets.get(each.name, socket) == socket and owners.get(socket, each.name) == each.name
+        if sockets.get(each.name, each.socket) == each.socket
+        and owners.get(each.socket, each.name) == each.name
     }
 
 
@@ -209,23 +219,30 @@ class UnderlayMap:
     async def _list(self) -> int:
         async with self._reading_nodes():
             listed = await self._client.get(PREFIX, prefix=True)
-            self._resync({kv.key: kv.value for kv in listed.kvs})
+            oldest_first = sorted(listed.kvs, key=lambda kv: kv.mod_revision)
+            self._resync({kv.key: kv.value for kv in oldest_first})
         return listed.revision
 
     async def _watch(self, revision: int) -> None:
         async with self._client.watch(PREFIX, prefix=True, start_revision=revision) as batches:
             async for batch in batches:
-                updated, removed = [], []
+                updated: dict[bytes, UnderlayEntry] = {}
+                removed = []
                 for event in batch.events:
+                    key = event.kv.key
                     entry = self._parse_other(event.kv.value) if event.kind == "PUT" else None
-                    old = self._entries.pop(event.kv.key, None)
+                    old = self._entries.pop(key, None)
+                    is_pending = updated.pop(key, None) is not None
                     if entry is not None:
-                        self._entries[event.kv.key] = entry
-                        if entry != old:
-                            updated.append(entry)
+                        if is_pending or entry != old or self._is_claimed(entry.socket):
+                            updated[key] = entry
+                        self._entries[key] = entry
                     elif old is not None:
                         removed.append(old)
-                self._notify(updated, removed)
+                self._notify(list(updated.values()), removed)
+
+    def _is_claimed(self, socket: tuple[str, int]) -> bool:
+        return any(each.socket == socket for each in self._entries.values())
 
     def _resync(self, values: Mapping[bytes, bytes]) -> None:
         read = {key: self._parse_other(value) for key, value in values.items()}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.boundary.early_ports import EarlyPorts
 from podwire.agents.node.boundary.host_ports import HostPorts
@@ -12,7 +12,7 @@ from podwire.agents.node.boundary.stack import BoundaryStack
 from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node.underlay_map import UnderlayEntry, changes
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import LinkTransport
     from podwire.emulator.net.stack.kernel import Kernel
+
+LOOKUP_INTERVAL_S: Final = 0.5
 
 
 class Uplink:
@@ -122,7 +124,7 @@ class Uplink:
             ) from None
         await self.boundary.start(self.network)
         await self.node_ports.publish(config.published)
-        if config.pod_network.discovers_nodes:
+        if config.pod_network.discovers_nodes and config.find_nodes is None:
             # The network's daemons discover only each other.
             others = (*config.machines, *(() if config.has_kubelet else config.nodes))
             self.peers_changed([each for each in others if each.name != config.name], [])
@@ -144,21 +146,41 @@ class Uplink:
                 )
                 finding = self._platform.find_peers(own, self.peers_changed, self.barrier)
                 group.create_task(finding, name="node.underlay")
+            elif config.find_nodes is not None and config.machines:
+                group.create_task(self._follow_machines(), name="node.underlay")
             group.create_task(self.node_ports.run(), name="node.ports")
+
+    async def _follow_machines(self) -> None:
+        """Look up the separately started machines that the network's daemons do not discover."""
+        config = self._config
+        assert config.find_nodes is not None
+        assert config.find_machines is not None
+        known: dict[bytes, UnderlayEntry] = {}
+        while True:
+            others = (*config.find_machines(), *(() if config.has_kubelet else config.find_nodes()))
+            found = {each.ip.encode(): each for each in others}
+            if found != known:
+                self.peers_changed(*changes(known, found))
+                known = found
+            await asyncio.sleep(LOOKUP_INTERVAL_S)
 
     def peers_changed(self, up: list[UnderlayEntry], removed: list[UnderlayEntry]) -> None:
         """Apply new or changed underlay addresses of other machines, and removed ones."""
         for entry in up if self._config.ip6 else ():
             if entry.ip6:
                 self._table.add_ipv6(entry.ip6_number, entry.ip_number)
-        self.peers.change(up, removed)
-        for entry in up if self._config.ip6 else ():
+        current, lost = self.peers.change(up, removed)
+        for entry in current if self._config.ip6 else ():
             if entry.ip6:
                 self._reported_ip6[entry.name] = entry.ip6_number
                 # Machines in different IPv4 subnets share the link if they share the IPv6 one.
                 if self._table.is_in_subnet(entry.ip6_number):
                     self._table.join(entry.ip_number)
-        self.on_peers(up, removed)
+        if self._config.pod_network.discovers_nodes:
+            # For such a network, a node that has only lost its host address is still a member.
+            self.on_peers(up, removed)
+        else:
+            self.on_peers(current, lost)
 
     async def close(self) -> None:
         """Close all sockets."""

@@ -357,10 +357,10 @@ class NodeBird(WireSpeaker):
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """Update the real addresses at which the other nodes' BGP speakers listen."""
-        for entry in gone:
-            self._by_ip.pop(ip := self._address_of(entry), None)
-            self._ipv4_of.pop(ip, None)
-            self._by_host.pop(entry.underlay, None)
+        for entry in (*gone, *up):
+            self._ipv4_of.pop(ip := self._address_of(entry), None)
+            if (old := self._by_ip.pop(ip, None)) is not None:
+                self._by_host.pop(old[0], None)
         for entry in up:
             if not (ip := self._address_of(entry)):
                 continue

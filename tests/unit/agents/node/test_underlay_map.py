@@ -200,3 +200,18 @@ async def test_entries_of_an_earlier_run_that_contradict_the_plan_are_ignored() 
         task.cancel()
         await asyncio.wait([task])
     assert reported == [planned[0], later]
+
+
+async def test_claims_of_one_socket_are_reported_in_the_order_of_their_writes(
+    client: EtcdClient,
+) -> None:
+    newer = entry("kube-2", "10.10.64.2")
+    await client.put(OTHER_KEY, OTHER.value())
+    await client.put(PREFIX + newer.ip.encode(), newer.value())
+    async with following(client) as node:
+        await until(lambda: node.told)
+        assert node.told == [([OTHER, newer], [])]
+        # The first node returns to the socket before its entry has expired.
+        await client.put(OTHER_KEY, OTHER.value())
+        await until(lambda: len(node.told) > 1)
+        assert node.told[1] == ([OTHER], [])
