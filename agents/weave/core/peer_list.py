@@ -7,6 +7,7 @@ change: of several peers that want the addresses of the same one, only one can w
 from __future__ import annotations
 
 import json
+import re
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -18,6 +19,9 @@ NAMESPACE: Final = "kube-system"
 CONFIG_MAP: Final = "weave-net"
 PREFIX: Final = "kube-peers.weave.works/"
 PEERS: Final = f"{PREFIX}peers"
+# Names the peer that owned the whole first ring, if nodes were started separately.
+FOUNDER: Final = "podwire/ipalloc-init"
+_SEED: Final = re.compile(r"seed=((?:[0-9a-f]{2}:){5}[0-9a-f]{2})")
 
 
 def nodes_of(annotations: Annotations) -> dict[str, str]:
@@ -46,6 +50,21 @@ def add(annotations: Annotations, peer: str, cluster: Mapping[str, str]) -> dict
     elif nodes.get(peer) != cluster[peer]:
         changed[PEERS] = _write(nodes | {peer: cluster[peer]})
     return changed
+
+
+def founder_of(annotations: Annotations) -> int | None:
+    """Return the founder of the ring; None if there is no valid entry."""
+    match = _SEED.fullmatch(annotations.get(FOUNDER, ""))
+    return None if match is None else int(match[1].replace(":", ""), 16)
+
+
+def elect_founder(
+    annotations: Annotations, peer: str, cluster: Mapping[str, str]
+) -> dict[str, str] | None:
+    """Make a peer the founder, and list it for a takeover; None if there is a founder."""
+    if founder_of(annotations) is not None:
+        return None
+    return add(annotations, peer, cluster) | {FOUNDER: f"seed={peer}"}
 
 
 def begin_takeover(annotations: Annotations, peer: str, taker: str) -> dict[str, str] | None:

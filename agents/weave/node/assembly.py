@@ -5,19 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import hashlib
 import os
 import random
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
-
-from aiohttp import web
 
 from podwire.agents.networkpolicy.keeper import PolicyKeeper
 from podwire.agents.pod_network import NodeNetwork
 from podwire.agents.weave.core.ipam.allocator import CHANNEL, Allocator
 from podwire.agents.weave.core.ipam.messages import NodeId
 from podwire.agents.weave.core.ipam.requests import AddressError
+from podwire.agents.weave.core.ipam.storage import STORE
 from podwire.agents.weave.core.mesh.events import (
     ConnectionAdded,
     ConnectionEnded,
@@ -26,7 +23,6 @@ from podwire.agents.weave.core.mesh.events import (
 )
 from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.names import describe, format_name
-from podwire.agents.weave.core.mesh.records import MAX_PEERS
 from podwire.agents.weave.core.mesh.settings import PORT as MESH_PORT
 from podwire.agents.weave.core.mesh.settings import MeshSettings
 from podwire.agents.weave.core.report import EXPOSE, connections_report, ipam_report, make_report
@@ -37,36 +33,28 @@ from podwire.agents.weave.node.daemon import MeshDaemon
 from podwire.agents.weave.node.dataplane import BRIDGE, Dataplane
 from podwire.agents.weave.node.heartbeats import watch_heartbeats
 from podwire.agents.weave.node.http_api import PORT as API_PORT
-from podwire.agents.weave.node.http_api import make_app
+from podwire.agents.weave.node.http_api import serving_api
 from podwire.agents.weave.node.join_order import (
     JOIN_WAIT_S,
     send_ring_to_successor,
     wait_for_predecessors,
 )
-from podwire.agents.weave.node.mesh_startup import (
-    INBOUND_S,
-    STALLED_S,
-    form_mesh,
-    open_connections,
-    patient_arp,
-    until_first_ring,
-)
-from podwire.agents.weave.node.node_addresses import NodeAddresses
+from podwire.agents.weave.node.known_nodes import LOOKUP_S, KnownNodes, peer_name
+from podwire.agents.weave.node.mesh_startup import connect_all, until_first_ring
+from podwire.agents.weave.node.node_reachability import NodeReachability
 from podwire.agents.weave.node.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.node.policies import LAYOUT
 from podwire.agents.weave.node.takeover import Takeover
 from podwire.agents.weave.settings import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.host.control.wants import Wants, restart_command
-from podwire.emulator.net.addr import format_ip, format_mac, local_mac, parse_address, parse_ip
-from podwire.emulator.net.topology import mac_of
+from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
@@ -74,7 +62,6 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.node import UserspaceSwitch
     from podwire.agents.pod_network.protocol import Belief, ProtocolReport
     from podwire.agents.weave.core.ipam.storage import Address
-    from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.settings import WeaveNetworkSettings
     from podwire.emulator.host.control.node_state import Tunnel
@@ -83,27 +70,12 @@ if TYPE_CHECKING:
 
 # The bridge's port to the mesh.
 PORT_DEVICE: Final = "vethwe-bridge"
-STORE: Final = "var/lib/weave/addresses.json"
 # Changes of the vote on the first ring are batched for this time.
 COLLECT_S: Final = 0.02
 # Delay before a node requests its own address again.
 RETRY_S: Final = 1.0
 # How long a node waits for the first state of a peer.
 HEAR_S: Final = 2.0
-
-
-def peer_name(node: UnderlayEntry) -> int:
-    """A node's name in the mesh, which is the address of its bridge, too.
-
-    Upstream derives it from the machine's identity, which here is the node's name and address.
-    """
-    return _peer_name(node.name, node.ip)
-
-
-@functools.lru_cache(MAX_PEERS)
-def _peer_name(name: str, ip: str) -> int:
-    digest = hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()
-    return int.from_bytes(local_mac(digest), "big")
 
 
 def _kubernetes_name(node: UnderlayEntry, config: NodeConfig) -> str:
@@ -121,24 +93,15 @@ class WeaveNode(NodeNetwork):
     def __init__(self, network: WeaveNetworkSettings, machine: Machine) -> None:
         config, env = machine.config, machine.unit_env(WEAVE, machine.env)
         self._machine, self._network, self._env = machine, network, env
-        self._nodes = config.nodes
-        own = next((node for node in config.nodes if node.name == config.name), None)
-        if own is None:
-            raise UsageError(f"node {config.name} is not in the cluster file")
-        self._own, self._name = own, peer_name(own)
+        self._nodes = KnownNodes(machine)
+        self._own, self._name = self._nodes.own, peer_name(self._nodes.own)
+        self._rank = config.nodes.index(self._own)
+        self._is_separate = config.find_nodes is not None
+        self._reachability = NodeReachability(self._nodes, env)
         linux = machine.kernel.root
         mac = self._name.to_bytes(6, "big")
         self._dataplane = Dataplane(linux, network.pod_cidr, mac, network.mtu)
-        self._node_addresses = NodeAddresses(
-            own.underlay,
-            [(node.underlay, node.ip) for node in config.nodes],
-            machine.real_address,
-        )
         self._store = KeptFile(config.root / STORE, env.log)
-        # Why the last connection with a peer ended.
-        self._ended: dict[int, str] = {}
-        # Why peers other than nodes could not join.
-        self._rejections = RateLimitedWarnings()
         # Set when the ring or an address has changed; with ``inOrder`` also the topology.
         self._changed = asyncio.Event()
         self._has_run = False
@@ -159,7 +122,7 @@ class WeaveNode(NodeNetwork):
     def _create_router(self) -> None:
         """Create the state of one run of the router; only the store and the kernel outlast it."""
         machine, network, env = self._machine, self._network, self._env
-        config, addresses = machine.config, self._node_addresses
+        config, addresses = machine.config, self._nodes.addresses
         self._dataplane.start()
         self._mesh = Mesh(
             self._name,
@@ -180,11 +143,14 @@ class WeaveNode(NodeNetwork):
         self._daemon = MeshDaemon(
             self._mesh, machine.sockets, addresses, format_ip(config.ip), self._mesh_event, env.gate
         )
+        self._daemon.before_connection = functools.partial(self._nodes.look_up, self._daemon)
         self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
         self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
+        # A separately started node lists itself before it owns addresses.
+        listed = (self._own,) if self._is_separate else config.nodes
         self._takeover = Takeover(
             self._name,
-            {peer_name(node): _kubernetes_name(node, config) for node in config.nodes},
+            {peer_name(node): _kubernetes_name(node, config) for node in listed},
             self._addresses,
             env,
             lambda peer: peer in self._mesh.routes.unicast,
@@ -201,6 +167,9 @@ class WeaveNode(NodeNetwork):
             quorum = len(founders) // 2 + 1 if self._own.name in founders else 0
         if network.joining == IN_ORDER:
             quorum = 0 if number else 1
+        if self._is_separate:
+            # See ``founding``.
+            quorum, number = 0, self._rank
         rng = self._env.rng
         if network.seed is not None:
             rng = random.Random(f"{network.seed}/{number}")
@@ -255,7 +224,7 @@ class WeaveNode(NodeNetwork):
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Serve until cancelled."""
         machine = self._machine
-        machine.nodes_changed([node for node in self._nodes if node is not self._own], [])
+        machine.nodes_changed(self._nodes.others, [])
 
         async def npc(env: RoleEnv) -> None:
             await self._policies.run(machine.config.kubeconfig, machine.servers)
@@ -266,6 +235,9 @@ class WeaveNode(NodeNetwork):
                 (WEAVE_NPC, machine.env.child(WEAVE_NPC), npc),
             ):
                 group.create_task(machine.supervise(name, env, daemon, None), name=name)
+            while self._is_separate:
+                self._nodes.look_up(self._daemon)
+                await asyncio.sleep(LOOKUP_S)
 
     async def _run_router(self, env: RoleEnv) -> None:
         if self._has_run:
@@ -276,37 +248,46 @@ class WeaveNode(NodeNetwork):
         conf = self._machine.config.root / CONF_FILE
         conf.parent.mkdir(parents=True, exist_ok=True)
         conf.write_text(CONF)
-        others = [node for node in self._nodes if node is not self._own]
         kubeconfig, servers = self._machine.config.kubeconfig, self._machine.servers
         heard, has_stored_ring = asyncio.Event(), self._allocator.has_ring
         self._allocator.when_heard(heard.set)
-        async with self._serving_api(), asyncio.TaskGroup() as group:
+        api = serving_api(self, self._addresses, self._machine, self._env.gate)
+        async with api, asyncio.TaskGroup() as group:
             ready, heartbeats = asyncio.Event(), self._heartbeats
             mesh = group.create_task(self._daemon.run(ready.set), name="weave.mesh")
             mesh.add_done_callback(lambda _: heartbeats.close())
             await ready.wait()
             if is_at_barrier:
-                await self._start_together(env, others)
-            self.connect([node.ip for node in others], replace=False)
+                await self._start_together(env, self._nodes.others)
+            self.connect([node.ip for node in self._nodes.others], replace=False)
             self._mesh.expected = 0
             group.create_task(self._addresses.run(), name="weave.addresses")
             await self._wait_for_others(heard, has_stored_ring=has_stored_ring)
-            joins_alone = self._machine.config.joins_later
+            joins_alone = self._machine.config.joins_later or self._is_separate
             group.create_task(
                 self._takeover.run(kubeconfig, servers, joins_alone=joins_alone),
                 name="weave.takeover",
             )
             if joins_alone and not self._allocator.ring.owned_by(self._name):
                 await self._takeover.until_listed()
+            if self._is_separate:
+                await self._obtain_ring(env)
             await self._pods.reclaim()
             address = await self._own_address()
-            if self._network.joining == IN_ORDER and not joins_alone:
+            if self._network.joining == IN_ORDER and not self._machine.config.joins_later:
                 group.create_task(self._send_ring_to_successor(), name="weave.turn")
             group.create_task(self._follow_ring(), name="weave.ranges")
             self.expose(address, skip_nat=False)
             env.ready(f"bridge {BRIDGE} is up with address {address}")
             self._connected.set()
             group.create_task(self._renew_addresses(), name="weave.renewal")
+
+    async def _obtain_ring(self, env: RoleEnv) -> None:
+        from podwire.agents.weave.node.founding import Founding
+
+        disks = self._machine.config.root.parent
+        founding = Founding(self._allocator, self._takeover, disks, self._changed, env)
+        await founding.obtain_ring(self._name)
 
     async def _start_together(self, env: RoleEnv, others: Sequence[UnderlayEntry]) -> None:
         """Form the mesh after the startup barrier, and let the first node propose the ring."""
@@ -324,33 +305,14 @@ class WeaveNode(NodeNetwork):
         if config.joins_later:
             # The nodes that already run do not know this one, so they open no connections.
             return
-        opens_first, peers = self._node_addresses.opens_first, {*map(peer_name, others)}
-        rank = self._nodes.index(self._own)
-        # Each node begins with its successor, so that no peer gets all connections at once.
-        rotated = (*others[rank:], *others[:rank])
-        outbound = {peer_name(node): node.ip for node in rotated if opens_first(node.underlay)}
-        with patient_arp(self._machine.kernel.root, self._machine.nic, self._mesh.patience_s):
-            await open_connections(
-                self._mesh, outbound, lambda ips: self.connect(ips, replace=False)
-            )
-        await form_mesh(self._mesh, peers, INBOUND_S)
-        self.connect([node.ip for node in others], replace=False)
-        await form_mesh(self._mesh, peers, STALLED_S)
-        if rank and self._network.joining != IN_ORDER:
-            await until_first_ring(self._allocator, self._changed, rank)
+        await connect_all(self._mesh, self._daemon, self._machine, self._nodes, others)
+        if self._rank and self._network.joining != IN_ORDER:
+            await until_first_ring(self._allocator, self._changed, self._rank)
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
         for lost in gone:
-            for node in self._nodes:
-                if node.name == lost.name:
-                    connection = self._mesh.connections.get(peer_name(node))
-                    if connection is not None:
-                        connection.failed("removed", now=asyncio.get_running_loop().time())
-                    # Otherwise it would be dialed forever, at an address that is now unassigned.
-                    self._daemon.forget([node.ip])
-                    self._node_addresses.remove(node.underlay, node.ip)
-            self._nodes = tuple(node for node in self._nodes if node.name != lost.name)
+            self._nodes.remove(lost.name, self._daemon)
 
     async def give_back(self) -> None:
         """See ``NodeNetwork``."""
@@ -387,67 +349,17 @@ class WeaveNode(NodeNetwork):
     def _mesh_event(self, event: Event) -> None:
         match event:
             case ConnectionAdded(connection):
-                self._learn(connection)
+                self._nodes.learn(connection)
             case ConnectionEstablished(connection) if connection.peer is not None:
                 name = describe(connection.peer.name, connection.peer.nickname)
                 self._env.log_event("connected", name)
                 self._env.note_state("mesh", connection.peer.nickname, is_up=True)
                 self._heartbeats.peer_added()
             case ConnectionEnded(connection):
-                self._connection_ended(connection)
+                self._reachability.connection_ended(self._mesh, connection)
             case PeerGone(peer):
                 self._takeover.peer_gone()
                 self._env.log_event("peer gone", describe(peer.name, peer.nickname))
-
-    def _learn(self, connection: Connection) -> None:
-        """Report a node that has joined later: of all peers only nodes are named so."""
-        peer, host = connection.peer, connection.address.partition(":")[0]
-        ip = self._node_addresses.shown(host)
-        if peer is None or any(node.ip == ip for node in self._nodes):
-            return
-        mac = format_mac(mac_of(parse_ip(ip)))
-        entry = replace(self._own, name=peer.nickname, ip=ip, mac=mac, underlay=host)
-        if peer_name(entry) == peer.name:
-            self._nodes = (*self._nodes, entry)
-            self._machine.nodes_changed([entry], [])
-
-    def _connection_ended(self, connection: Connection) -> None:
-        """Log it, unless there is another connection with the same node."""
-        host = connection.address.partition(":")[0]
-        others = [each.address.partition(":")[0] for each in self._mesh.connections.values()]
-        if host in others:
-            return
-        address, reason = self._mesh.shown_address(connection.address), connection.close_reason
-        if connection.peer is not None:
-            self._ended[connection.peer.name] = reason
-            self._env.note_state("mesh", connection.peer.nickname, is_up=False, why=reason)
-        elif connection.is_open and host not in [node.underlay for node in self._nodes]:
-            if connection.wire.session_key is not None and "decrypted" not in reason:
-                # The end that notices first closes the connection.
-                reason += " before it identified itself: the passwords may differ"
-            text = f"no connection to {address.partition(':')[0]}: {reason}"
-            line = self._rejections.add(host, text, asyncio.get_running_loop().time())
-            if line is not None:
-                self._env.log.warning("%s", line)
-            return
-        self._env.log_event("connection closed", f"{address}: {reason}")
-
-    @contextlib.asynccontextmanager
-    async def _serving_api(self) -> AsyncIterator[None]:
-        config = self._machine.config
-        # The node's own programs, and those of the host, which come from the gateway.
-        clients = ("127.0.0.1", format_ip(config.ip), format_ip(config.gateway))
-        app = make_app(self, self._addresses, clients=clients, gate=self._env.gate)
-        runner = web.AppRunner(app, handler_cancellation=True, access_log=None)
-        await runner.setup()
-        assert runner.server is not None
-        server = await self._machine.sockets.create_server(runner.server, "0.0.0.0", API_PORT)
-        try:
-            yield
-        finally:
-            server.close()
-            server.close_clients()
-            self._addresses.cancel_requests()
 
     async def _wait_for_others(self, heard: asyncio.Event, *, has_stored_ring: bool) -> None:
         """Wait for the peers' state before this node allocates addresses."""
@@ -456,21 +368,23 @@ class WeaveNode(NodeNetwork):
             # They may have taken over what this node owned when it stopped.
             is_alone = ring.peers() <= {self._name}
         elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
-            before = {*map(peer_name, self._nodes[: self._nodes.index(self._own)])}
+            before = {*map(peer_name, config.nodes[: self._rank])}
             if not await wait_for_predecessors(before, self._mesh, self._allocator, self._changed):
                 self._env.log.warning("a node listed before this one has no addresses yet")
             return
         elif config.joins_later and config.name in config.founders:
             # Their machine may have lost its disk, and must not create a second ring.
-            is_alone, timeout_s = len(config.founders) == len(self._nodes) == 1, JOIN_WAIT_S
+            is_alone, timeout_s = len(config.founders) == 1 and not self._nodes.others, JOIN_WAIT_S
+        elif self._is_separate:
+            is_alone = not self._nodes.others
         else:
             # One proposal for the first ring is enough.
-            is_alone = self._own is self._nodes[0]
+            is_alone = self._rank == 0
         if not is_alone:
             await wait_for_event(heard, timeout_s)
 
     async def _send_ring_to_successor(self) -> None:
-        if following := self._nodes[self._nodes.index(self._own) + 1 :]:
+        if following := self._machine.config.nodes[self._rank + 1 :]:
             successor = peer_name(following[0])
             await send_ring_to_successor(
                 successor, self._allocator, self._daemon.update, self._changed
@@ -533,7 +447,8 @@ class WeaveNode(NodeNetwork):
             mesh, now = self._mesh, asyncio.get_running_loop().time()
             for node in (each for each in self._nodes if each.name not in report.ignored):
                 name = peer_name(node)
-                state = mesh_session(node, mesh.connections.get(name), self._last_error(node), now)
+                error = self._reachability.last_error(mesh, node)
+                state = mesh_session(node, mesh.connections.get(name), error, now)
                 yield node.name, belief(mesh, name, state, now)
 
         report.listen(self._watchers, functools.partial(report_message, report))
@@ -541,16 +456,7 @@ class WeaveNode(NodeNetwork):
 
     def wants(self) -> Sequence[Wants]:
         """The bridge and its ports, and the connections to the nodes that have not left."""
-        from podwire.agents.weave.node.sessions import mesh_session
-
-        now, owners = asyncio.get_running_loop().time(), self._allocator.ring.peers()
-        sessions = []
-        for node in self._nodes:
-            name = peer_name(node)
-            has_left = owners and name not in owners and name not in self._mesh.routes.unicast
-            if name != self._name and not has_left:
-                connection = self._mesh.connections.get(name)
-                sessions.append(mesh_session(node, connection, self._last_error(node), now))
+        sessions = self._reachability.sessions(self._mesh, self._allocator.ring.peers())
         peers = [each["peer"] for each in sessions]
         sleeve: Tunnel = {"kind": "sleeve", "device": BRIDGE, "port": MESH_PORT, "peers": peers}
         wants = self._dataplane.wants(PORT_DEVICE)._replace(sessions=sessions, tunnels=[sleeve])
@@ -575,11 +481,6 @@ class WeaveNode(NodeNetwork):
             command = "podwire", "exec", config.name, "--", "weave", "expose"
             yield Reason("address-mismatch", cause, "Expose it again", [command])
 
-    def _last_error(self, node: UnderlayEntry) -> str:
-        """Why the last connection to a node ended or could not be opened."""
-        target = self._mesh.targets.by_address.get(f"{node.underlay}:{MESH_PORT}")
-        return self._ended.get(peer_name(node)) or (target.error if target is not None else "")
-
     def status(self) -> dict[str, Any]:
         """The peer's name, its connections and the state of its addresses."""
         return {
@@ -593,25 +494,8 @@ class WeaveNode(NodeNetwork):
 
     def faults(self) -> Sequence[str]:
         """Nodes that are not reached directly, and a lack of addresses."""
-        faults = [fault for node in self._nodes if (fault := self._fault_of(node))]
-        faults += self._rejections.current(asyncio.get_running_loop().time())
+        faults = self._reachability.faults(self._mesh, self._allocator.ring.peers())
         if self._allocator.conflict:
             faults.append(f"addresses: {self._allocator.conflict}")
         state = ipam_status(ipam_report(self._mesh, self._allocator))
         return faults if state in ("ready", "idle") else [*faults, f"addresses: {state}"]
-
-    def _fault_of(self, node: UnderlayEntry) -> str:
-        """How a node is reached, and why not directly; "" if it is, or has left."""
-        name = peer_name(node)
-        hop = self._mesh.routes.unicast.get(name)
-        if hop == name:
-            return ""
-        owners = self._allocator.ring.peers()
-        if hop is None and owners and name not in owners:
-            return ""
-        error = self._last_error(node)
-        why = f": {error}" if error else ""
-        if hop is None:
-            return f"{node.name} is unreachable{why}"
-        helper = next((each.name for each in self._nodes if peer_name(each) == hop), "")
-        return f"{node.name} is reachable through {helper or format_name(hop)}{why}"

@@ -45,6 +45,8 @@ class MeshDaemon(asyncio.DatagramProtocol):
         gate: Gate | None = None,
     ) -> None:
         self.gate = gate or Gate()
+        # Called before a connection is dialed or accepted, to bring ``addresses`` up to date.
+        self.before_connection: Callable[[], None] = lambda: None
         self._has_ended = False
         self._mesh = mesh
         mesh.opens_first = addresses.opens_first
@@ -87,6 +89,11 @@ class MeshDaemon(asyncio.DatagramProtocol):
 
     # -- what the network on the node calls --------------------------------------------------------
 
+    @property
+    def is_serving(self) -> bool:
+        """True while the router runs."""
+        return self._datagrams is not None and not self._has_ended
+
     def connect(self, peers: Iterable[str], *, replace: bool = False) -> None:
         """Configure peers, given as ``IP[:PORT]`` with emulated addresses; raises MeshError."""
         self._mesh.connect(map(self._addresses.real, peers), replace=replace, now=self._loop.time())
@@ -96,6 +103,17 @@ class MeshDaemon(asyncio.DatagramProtocol):
         """Forget configured peers; connections with them stay."""
         self._mesh.forget(map(self._addresses.real, peers), now=self._loop.time())
         self.update()
+
+    def disconnect(self, host: str, reason: str) -> None:
+        """Close all connections and attempts with a real address."""
+        for connection in (*self._sockets, *self._dials):
+            if connection.address.partition(":")[0] == host:
+                connection.failed(reason, now=self._loop.time())
+
+    def disconnect_peer(self, peer: int, reason: str) -> None:
+        """Close the connection with a peer, if there is one."""
+        if (connection := self._mesh.connections.get(peer)) is not None:
+            connection.failed(reason, now=self._loop.time())
 
     def attach(self, device: Tap | None) -> None:
         """Pass frames between this device and the mesh."""
@@ -191,6 +209,9 @@ class MeshDaemon(asyncio.DatagramProtocol):
         task.add_done_callback(lambda _: self._dials.pop(connection, None))
 
     async def _open(self, connection: Connection) -> None:
+        self.before_connection()
+        if connection.is_closed:
+            return
         addresses, address = self._addresses, connection.address
         try:
             if addresses.is_on_host(address):
@@ -216,6 +237,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
             if self._has_ended:
                 socket.abort()
             elif not socket.is_lost:
+                self.before_connection()
                 real = self._addresses.real(f"{address[0]}:{address[1]}")
                 connection = self._mesh.accept(real, now=self._loop.time())
                 socket.begin(connection)

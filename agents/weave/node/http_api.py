@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -13,11 +14,12 @@ from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.storage import Address
 from podwire.agents.weave.core.status import TEXTS
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 
+    from podwire.agents.pod_network import Machine
     from podwire.agents.weave.node.addresses import Addresses
     from podwire.emulator.host.gate import Gate
 
@@ -43,6 +45,27 @@ class Router(Protocol):
 
     def expose(self, address: Address, *, skip_nat: bool) -> None:
         """Give the node itself an address in the network."""
+
+
+@contextlib.asynccontextmanager
+async def serving_api(
+    router: Router, addresses: Addresses, machine: Machine, gate: Gate
+) -> AsyncIterator[None]:
+    """Serve the API on a node, inside the block."""
+    config = machine.config
+    # The node's own programs, and those of the host, which come from the gateway.
+    clients = ("127.0.0.1", format_ip(config.ip), format_ip(config.gateway))
+    app = make_app(router, addresses, clients=clients, gate=gate)
+    runner = web.AppRunner(app, handler_cancellation=True, access_log=None)
+    await runner.setup()
+    assert runner.server is not None
+    server = await machine.sockets.create_server(runner.server, "0.0.0.0", PORT)
+    try:
+        yield
+    finally:
+        server.close()
+        server.close_clients()
+        addresses.cancel_requests()
 
 
 def make_app(

@@ -11,12 +11,17 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.channel import Connections
 from podwire.agents.weave.core.mesh.opening import OpeningWindow
+from podwire.agents.weave.node.known_nodes import peer_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network import Machine
     from podwire.agents.weave.core.ipam.allocator import Allocator
     from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.agents.weave.node.daemon import MeshDaemon
+    from podwire.agents.weave.node.known_nodes import KnownNodes
     from podwire.emulator.net.stack.netns import NetNs
 
 # When its topology has not changed for this long, a node opens the connections that the other ends
@@ -31,6 +36,26 @@ RANK_S: Final = 0.2
 # A node opens its remaining connections together when it has gained none for this long: the peers
 # that it waits for may be down.
 OPENING_S: Final = 15.0
+
+
+async def connect_all(
+    mesh: Mesh,
+    daemon: MeshDaemon,
+    machine: Machine,
+    nodes: KnownNodes,
+    others: Sequence[UnderlayEntry],
+) -> None:
+    """Form the mesh with the ``others`` that start together with this node."""
+    opens_first, peers = nodes.addresses.opens_first, {*map(peer_name, others)}
+    rank = machine.config.nodes.index(nodes.own)
+    # Each node begins with its successor, so that no peer gets all connections at once.
+    rotated = (*others[rank:], *others[:rank])
+    outbound = {peer_name(node): node.ip for node in rotated if opens_first(node.underlay)}
+    with patient_arp(machine.kernel.root, machine.nic, mesh.patience_s):
+        await open_connections(mesh, outbound, daemon.connect)
+    await form_mesh(mesh, peers, INBOUND_S)
+    daemon.connect([node.ip for node in others])
+    await form_mesh(mesh, peers, STALLED_S)
 
 
 @contextlib.contextmanager
@@ -107,8 +132,13 @@ def _is_direct(mesh: Mesh, name: int) -> bool:
 
 async def until_first_ring(allocator: Allocator, changed: asyncio.Event, rank: int) -> None:
     """Wait for the ring without proposing one; ``rank`` is the node's place in the cluster file."""
+    await until_ring(allocator, changed, FIRST_RING_S + rank * RANK_S)
+
+
+async def until_ring(allocator: Allocator, changed: asyncio.Event, timeout_s: float) -> None:
+    """Wait until a peer has sent the ring, or the timeout expires."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(FIRST_RING_S + rank * RANK_S):
+        async with asyncio.timeout(timeout_s):
             while not allocator.has_ring:
                 changed.clear()
                 await changed.wait()

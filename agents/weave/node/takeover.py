@@ -98,6 +98,17 @@ class Takeover:
                     self._env.log.log(level, "cannot update the peer list: %s", error)
                     await asyncio.sleep(RETRY_S)
 
+    async def elect_founder(self) -> int | None:
+        """Return the founder of the ring, which is the first peer to call this.
+
+        ``run`` must have started.  Raises ApiError and ApiUnreachableError.
+        """
+        own = format_name(self._peer)
+        elect = functools.partial(peer_list.elect_founder, peer=own, cluster=self._cluster)
+        if await self._change(elect):
+            return self._peer
+        return peer_list.founder_of(_annotations(await self._read()))
+
     async def leave(self) -> None:
         """This node is removed: take it from the list.  Raises ApiError, ApiUnreachableError."""
         if self._client is not None:
@@ -113,17 +124,17 @@ class Takeover:
             await self._change(functools.partial(peer_list.remove, peer=format_name(peer)))
             self._taken.discard(peer)
         self._peer_gone.clear()
-        if not self._missing():
+        if not self.missing():
             await self._peer_gone.wait()
         await asyncio.sleep(self._env.rng.random() * 2 * POLL_S * self._count_reached())
-        if missing := self._missing():
+        if missing := self.missing():
             nodes = peer_list.nodes_of(_annotations(await self._read()))
             for peer in missing:
                 node = nodes.get(format_name(peer))
                 if node is not None and await self._is_gone(node):
                     await self._take_over(peer, node)
 
-    def _missing(self) -> list[int]:
+    def missing(self) -> list[int]:
         """Return the peers that own addresses and are unreachable."""
         owners = self._addresses.allocator.ring.peers() - {self._peer}
         return sorted(peer for peer in owners if not self._is_reached(peer))

@@ -6,7 +6,7 @@ A node that forgot its vote could help to choose two rings.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.weave.core.ipam.messages import (
     AcceptedValue,
@@ -23,6 +23,9 @@ from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+
+# The file, relative to the node's root directory.
+STORE: Final = "var/lib/weave/addresses.json"
 
 
 class Address(NamedTuple):
@@ -67,8 +70,11 @@ def emit_stored(stored: Stored) -> str:
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 
-def parse_stored(text: str, peer: int, addresses: AddressRange) -> Stored:
-    """Read the file; raises UsageError if it is damaged, or of another peer or range."""
+def parse_stored(text: str, peer: int | None, addresses: AddressRange) -> Stored:
+    """Read the file; raises UsageError if it is damaged, or of another peer or range.
+
+    With None for ``peer``, the file may be any peer's.
+    """
     try:
         content = json.loads(text)
         start, end = (parse_ip(ip) for ip in content["range"])
@@ -92,7 +98,7 @@ def parse_stored(text: str, peer: int, addresses: AddressRange) -> Stored:
         )
     except (ValueError, TypeError, KeyError, AttributeError, UsageError) as error:
         raise UsageError(f"damaged: {type(error).__name__}: {error}") from None
-    if stored.ring.peer != peer:
+    if peer not in (None, stored.ring.peer):
         raise UsageError(f"it belongs to another peer, {format_name(stored.ring.peer)}")
     if (stored.ring.start, stored.ring.end) != addresses:
         raise UsageError(f"it covers another range, {format_ip(start)} to {format_ip(end)}")

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.weave.core.peer_list import PEERS, add, begin_takeover, nodes_of, remove
+from podwire.agents.weave.core.peer_list import (
+    FOUNDER,
+    PEERS,
+    add,
+    begin_takeover,
+    elect_founder,
+    founder_of,
+    nodes_of,
+    remove,
+)
 
 ONE, TWO, THREE = "ce:31:e0:06:45:1a", "ce:31:e0:06:45:1b", "ce:31:e0:06:45:1c"
 TAKER_OF_ONE = "kube-peers.weave.works/ce_31_e0_06_45_1a"
@@ -61,3 +70,13 @@ def test_a_peer_that_is_back_is_not_taken_over() -> None:
     begun = begin_takeover(listed(ONE, TWO), ONE, TWO)
     assert begun is not None
     assert add(begun, ONE, {ONE: "node-a"}) == listed(ONE, TWO)
+
+
+def test_the_first_peer_is_the_founder_even_after_its_removal() -> None:
+    first, second = "02:00:00:00:00:01", "02:00:00:00:00:02"
+    elected = elect_founder({FOUNDER: "damaged"}, first, {first: "a"})
+    assert elected is not None
+    assert nodes_of(elected) == {first: "a"}
+    for each in (elected, remove(elected, first)):
+        assert founder_of(each) == 0x020000000001
+        assert elect_founder(each, second, {second: "b"}) is None

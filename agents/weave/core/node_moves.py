@@ -1,0 +1,42 @@
+"""Compares two lookups of the host addresses of separately started nodes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+class Place(NamedTuple):
+    """A node's host address and emulated address."""
+
+    host: str
+    ip: str
+
+
+class Moves(NamedTuple):
+    """The names of the nodes whose known place is no longer valid, and of those with a new one."""
+
+    departed: list[str]
+    arrived: list[str]
+
+
+def find_moves(
+    known: Mapping[str, Place], previous: Mapping[str, Place], found: Mapping[str, Place]
+) -> Moves:
+    """Return how the lookup ``found``, which follows ``previous``, changes the ``known`` places.
+
+    A known node that no lookup has listed has connected on its own.  It stays until another node
+    takes one of its addresses.
+    """
+    arrived = [name for name, place in found.items() if known.get(name) != place]
+    hosts = {place.host for place in found.values()}
+    ips = {place.ip for place in found.values()}
+
+    def has_departed(name: str, place: Place) -> bool:
+        if name in found:
+            return found[name] != place
+        return name in previous or place.host in hosts or place.ip in ips
+
+    return Moves([name for name, place in known.items() if has_departed(name, place)], arrived)

@@ -1,0 +1,122 @@
+"""The nodes that a router knows, with their names in the mesh and their current addresses."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.weave.core.mesh.records import MAX_PEERS
+from podwire.agents.weave.core.node_moves import Place, find_moves
+from podwire.agents.weave.node.node_addresses import NodeAddresses
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_mac, local_mac, parse_ip
+from podwire.emulator.net.topology import mac_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network import Machine
+    from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.node.daemon import MeshDaemon
+
+# The interval at which a separately started node looks up the others.
+LOOKUP_S: Final = 1.0
+
+
+def peer_name(node: UnderlayEntry) -> int:
+    """A node's name in the mesh, which is the address of its bridge, too.
+
+    Upstream derives it from the machine's identity, which here is the node's name and address.
+    """
+    return _peer_name(node.name, node.ip)
+
+
+@functools.lru_cache(MAX_PEERS)
+def _peer_name(name: str, ip: str) -> int:
+    digest = hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()
+    return int.from_bytes(local_mac(digest), "big")
+
+
+class KnownNodes:
+    """Iterates over all known nodes, including ``own``.
+
+    A supervised node begins with those of the cluster file.  A separately started node begins
+    alone, and knows only nodes that have run; ``underlay`` is empty for one that has lost its host
+    address to another.
+    """
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine, config = machine, machine.config
+        own = next((node for node in config.nodes if node.name == config.name), None)
+        if own is None:
+            raise UsageError(f"node {config.name} is not in the cluster file")
+        self.own = own
+        self._nodes = config.nodes if config.find_nodes is None else (own,)
+        self._last_lookup: tuple[UnderlayEntry, ...] = ()
+        self.addresses = NodeAddresses(
+            own.underlay, [(node.underlay, node.ip) for node in self._nodes], machine.real_address
+        )
+
+    def __iter__(self) -> Iterator[UnderlayEntry]:
+        return iter(self._nodes)
+
+    @property
+    def others(self) -> list[UnderlayEntry]:
+        """The other nodes that have a host address."""
+        return [node for node in self._nodes if node is not self.own and node.underlay]
+
+    def look_up(self, daemon: MeshDaemon) -> None:
+        """Connect to separately started nodes that are new, or have another address now."""
+        find_nodes = self._machine.config.find_nodes
+        if find_nodes is None or (found := find_nodes()) == self._last_lookup:
+            return
+        moves = find_moves(_places(self.others), _places(self._last_lookup), _places(found))
+        self._last_lookup = found
+        nodes = {node.name: node for node in self._nodes}
+        # Departures come first, because nodes may have exchanged their addresses.
+        for name in moves.departed:
+            daemon.disconnect(nodes[name].underlay, "the node's host address has changed")
+            self._forget_address(nodes[name], daemon)
+            nodes[name] = replace(nodes[name], underlay="")
+        arrived = [node for node in found if node.name in moves.arrived]
+        for node in arrived:
+            self.addresses.add(node.underlay, node.ip)
+            nodes[node.name] = node
+        if len(nodes) > MAX_PEERS:
+            nodes = {name: node for name, node in nodes.items() if node.underlay}
+        self._nodes = tuple(nodes.values())
+        self._machine.nodes_changed(arrived, [])
+        if daemon.is_serving:
+            daemon.connect(node.ip for node in arrived)
+
+    def learn(self, connection: Connection) -> None:
+        """Report a node that has joined later: of all peers only nodes are named so."""
+        peer, host = connection.peer, connection.address.partition(":")[0]
+        ip = self.addresses.shown(host)
+        if peer is None or any(node.ip == ip for node in self._nodes):
+            return
+        mac = format_mac(mac_of(parse_ip(ip)))
+        entry = replace(self.own, name=peer.nickname, ip=ip, mac=mac, underlay=host)
+        if peer_name(entry) == peer.name:
+            self._nodes = (*self._nodes, entry)
+            self._machine.nodes_changed([entry], [])
+
+    def remove(self, name: str, daemon: MeshDaemon) -> None:
+        """Forget a node that was removed from the cluster."""
+        for node in self._nodes:
+            if node.name == name:
+                daemon.disconnect_peer(peer_name(node), "removed")
+                self._forget_address(node, daemon)
+        self._nodes = tuple(node for node in self._nodes if node.name != name)
+
+    def _forget_address(self, node: UnderlayEntry, daemon: MeshDaemon) -> None:
+        # Otherwise it would be dialed forever, at an address that is now unassigned.
+        daemon.forget([node.ip])
+        self.addresses.remove(node.underlay, node.ip)
+
+
+def _places(nodes: Iterable[UnderlayEntry]) -> dict[str, Place]:
+    return {node.name: Place(node.underlay, node.ip) for node in nodes}

@@ -1,0 +1,95 @@
+"""Reports which nodes a router does not reach directly, and why."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from podwire.agents.weave.core.mesh.names import format_name
+from podwire.agents.weave.core.mesh.settings import PORT as MESH_PORT
+from podwire.agents.weave.node.known_nodes import peer_name
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Set
+
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.agents.weave.node.known_nodes import KnownNodes
+    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.host.role import RoleEnv
+
+
+class NodeReachability:
+    """Outlasts restarts of the router, so methods take its ``mesh`` and the ring's ``owners``."""
+
+    def __init__(self, nodes: KnownNodes, env: RoleEnv) -> None:
+        self._nodes = nodes
+        self._env = env
+        # Why the last connection with a peer ended.
+        self._ended: dict[int, str] = {}
+        # Why peers other than nodes could not join.
+        self._rejections = RateLimitedWarnings()
+
+    def connection_ended(self, mesh: Mesh, connection: Connection) -> None:
+        """Log it, unless there is another connection with the same node."""
+        host = connection.address.partition(":")[0]
+        others = [each.address.partition(":")[0] for each in mesh.connections.values()]
+        if host in others:
+            return
+        address, reason = mesh.shown_address(connection.address), connection.close_reason
+        if connection.peer is not None:
+            self._ended[connection.peer.name] = reason
+            self._env.note_state("mesh", connection.peer.nickname, is_up=False, why=reason)
+        elif connection.is_open and host not in [node.underlay for node in self._nodes]:
+            if connection.wire.session_key is not None and "decrypted" not in reason:
+                # The end that notices first closes the connection.
+                reason += " before it identified itself: the passwords may differ"
+            text = f"no connection to {address.partition(':')[0]}: {reason}"
+            line = self._rejections.add(host, text, asyncio.get_running_loop().time())
+            if line is not None:
+                self._env.log.warning("%s", line)
+            return
+        self._env.log_event("connection closed", f"{address}: {reason}")
+
+    def last_error(self, mesh: Mesh, node: UnderlayEntry) -> str:
+        """Why the last connection to a node ended or could not be opened."""
+        target = mesh.targets.by_address.get(f"{node.underlay}:{MESH_PORT}")
+        return self._ended.get(peer_name(node)) or (target.error if target is not None else "")
+
+    def sessions(self, mesh: Mesh, owners: Set[int]) -> list[Session]:
+        """Describe the connections to the nodes that have not left."""
+        from podwire.agents.weave.node.sessions import mesh_session
+
+        now, sessions = asyncio.get_running_loop().time(), []
+        for node in self._members(mesh, owners):
+            if node is not self._nodes.own:
+                connection = mesh.connections.get(peer_name(node))
+                sessions.append(mesh_session(node, connection, self.last_error(mesh, node), now))
+        return sessions
+
+    def faults(self, mesh: Mesh, owners: Set[int]) -> list[str]:
+        """Describe the nodes that are not reached directly, and the peers that were rejected."""
+        faults = (self._fault_of(mesh, node) for node in self._members(mesh, owners))
+        return [*filter(None, faults), *self._rejections.current(asyncio.get_running_loop().time())]
+
+    def _members(self, mesh: Mesh, owners: Set[int]) -> Iterator[UnderlayEntry]:
+        """Omit the nodes that have left: they are unreachable, and own no part of the ring."""
+        for node in self._nodes:
+            name = peer_name(node)
+            if not owners or name in owners or name in mesh.routes.unicast:
+                yield node
+
+    def _fault_of(self, mesh: Mesh, node: UnderlayEntry) -> str:
+        """How a node is reached, and why not directly; "" if it is."""
+        name = peer_name(node)
+        hop = mesh.routes.unicast.get(name)
+        if hop == name:
+            return ""
+        error = self.last_error(mesh, node)
+        why = f": {error}" if error else ""
+        if hop is None:
+            return f"{node.name} is unreachable{why}"
+        helper = next((each.name for each in self._nodes if peer_name(each) == hop), "")
+        return f"{node.name} is reachable through {helper or format_name(hop)}{why}"
