@@ -82,6 +82,8 @@ CONTROLLERS: Final = (
     "namespace",
     "garbagecollector",
 )
+# It runs in addition if nodes are started separately, and so in no particular order.
+DNS_SPREAD: Final = "dnsspread"
 # Those that run beside the real controller manager, in place of add-ons and a cloud provider.
 ADD_ON_CONTROLLERS: Final = (
     "clusterdns",

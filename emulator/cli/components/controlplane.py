@@ -40,7 +40,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.cluster.components.control_plane_process import controlplane_config
+    from podwire.emulator.cluster.components.control_plane_process import (
+        controlplane_config,
+        with_dns_spread,
+    )
     from podwire.emulator.cluster.state.credentials import renewal_note
     from podwire.emulator.cluster.state.issuance import write_credentials
     from podwire.emulator.map.feeds import with_feeds
@@ -51,6 +54,7 @@ def run(args: argparse.Namespace) -> int:
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
         credentials = write_credentials(plan)
         config = controlplane_config(plan, credentials, with_feeds)
+        config = with_dns_spread(config, plan)
         if bind:
             apiserver = dataclasses.replace(config.apiserver, listen_host=bind)
             config = dataclasses.replace(config, apiserver=apiserver)

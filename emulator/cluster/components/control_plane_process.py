@@ -5,6 +5,7 @@ The control plane's code is imported after the fork, to keep it out of the nodes
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import gc
 from typing import TYPE_CHECKING, Final
@@ -102,6 +103,15 @@ def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeCo
     ca_pem = credentials.ca.read_text()
     token, is_upstream = credentials.token(user), bool(plan.spec.kubernetes)
     return KubeConfig(plan.server, ca_pem=ca_pem, token=token, is_upstream=is_upstream)
+
+
+def with_dns_spread(config: ControlPlaneConfig, plan: ClusterPlan) -> ControlPlaneConfig:
+    """Let a DNS pod move to a later node, unless the cluster file keeps DNS away from one."""
+    from podwire.agents.controllers.table import DNS_SPREAD
+
+    if not plan.spec.dns or any(node.spec.joins_last for node in plan.nodes):
+        return config
+    return dataclasses.replace(config, controller_names=(*config.controller_names, DNS_SPREAD))
 
 
 def _open_journal(plan: ClusterPlan) -> Journal:

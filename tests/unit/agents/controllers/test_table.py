@@ -124,7 +124,7 @@ async def test_only_what_the_table_names_runs() -> None:
 
 def test_every_folder_with_a_loop_is_in_the_table() -> None:
     folders = Path(table.__file__).parent.glob("*/loop.py")
-    names = {*CONTROLLERS, *table.ADD_ON_CONTROLLERS}
+    names = {*CONTROLLERS, *table.ADD_ON_CONTROLLERS, table.DNS_SPREAD}
     assert {path.parent.name for path in folders} == names
     records = [load(name) for name in names]
     assert len({record.name for record in records}) == len(records)
