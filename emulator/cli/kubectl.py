@@ -17,6 +17,7 @@ from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status, lost_machines
 from podwire.emulator.cluster.state.home import home
+from podwire.emulator.host.control.supervisor_messages import describe_outage
 
 # Set for the user's kubectl, which may be a wrapper that runs "podwire kubectl" again.
 CALLER_VARIABLE: Final = "PODWIRE_KUBECTL_CALLER"
@@ -117,6 +118,10 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
                 f"{error}; the cluster's name must come first: 'podwire kubectl --name NAME ...'"
             ) from None
         raise
+    if outage := status["controlplane"].get("outage"):
+        raise UsageError(describe_outage("controlplane", outage))
+    if outage := status["etcd"].get("outage"):
+        print(f"podwire: warning: {describe_outage('etcd', outage)}", file=sys.stderr)
     if not status["controlplane"]["server"] or not os.path.isfile(status["kubeconfig"]):
         raise UsageError(
             f"cluster {name!r} has no running control plane, or {status['kubeconfig']} is missing; "

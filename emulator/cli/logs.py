@@ -12,6 +12,7 @@ from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
 from podwire.emulator.cluster.state.contents import RECORD, ROSTER
 from podwire.emulator.cluster.state.log_lines import LogLines
+from podwire.emulator.cluster.state.start_records import compose_command
 
 if TYPE_CHECKING:
     import argparse
@@ -62,9 +63,11 @@ def run(args: argparse.Namespace) -> int:
             "a process restarts"
         )
     if not known:
+        compose = compose_command(folder.parent, "logs")
+        hint = f"; see '{compose}'" if compose else ""
         raise UsageError(
             f"cluster {args.name!r} has no log files: its components were started separately, and "
-            "each one logs to its terminal or container (Compose: 'docker compose logs')"
+            f"each one logs to its terminal or container{hint}"
         )
     if args.component is not None and args.component not in known:
         raise UsageError(

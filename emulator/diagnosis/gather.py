@@ -19,6 +19,7 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.daemons import with_changed_settings
 from podwire.emulator.diagnosis.dns_replicas import dns_reviews
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
+from podwire.emulator.host.control.supervisor_messages import describe_outage, outages_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.changes.reading import NO_JOURNAL, ObjectJournal, read_journal
 from podwire.emulator.kube.client import resource
@@ -77,6 +78,8 @@ class _ApiState(NamedTuple):
 
 def why_down(component: ComponentStatus) -> str:
     """Return why a component is known not to respond, or ""."""
+    if outage := component.get("outage"):
+        return describe_outage(component["name"], outage)
     if fault := component.get("fault"):
         return component.get("lost") or ProcessFault(fault, component["name"]).with_remedy()
     return component.get("lost", "")
@@ -179,6 +182,7 @@ def evidence_of(
     if 6 in versions:
         ranges = {version: cidrs[version] for version in versions}
     first_port, _, last_port = status.get("node_port_range", "30000-32767").partition("-")
+    supervisor = status["supervisor"]
     evidence = Evidence(
         node_ports=range(int(first_port), int(last_port) + 1),
         network=status["network"],
@@ -192,10 +196,11 @@ def evidence_of(
         nodes=nodes,
         silent=silent,
         slow=slow,
-        last_fault_s=status["supervisor"].get("last_fault_s") if status["supervisor"] else None,
+        last_fault_s=supervisor.get("last_fault_s") if supervisor else status.get("last_outage_s"),
+        outages=outages_of(status),
         healable=frozenset(healable),
         network_groups=frozenset(kind.group for kind in _own_resources(status)),
-        is_supervised=status["supervisor"] is not None,
+        is_supervised=supervisor is not None,
         hosts=hosts,
         lost={host["name"]: host["lost"] for host in status.get("machines", ()) if host["lost"]},
     )
@@ -208,7 +213,7 @@ def _split_states(
     """Return the states of the machines that respond, and the reasons for the silent ones."""
     all_states = dict(states)
     for component in status.get("stopped", ()):
-        all_states[component["name"]] = "its process was stopped"
+        all_states[component["name"]] = why_down(component)
     nodes, silent = {}, {}
     for name, state in all_states.items():
         if isinstance(state, str):

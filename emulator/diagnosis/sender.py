@@ -25,6 +25,7 @@ from podwire.emulator.diagnosis.core.choices import RETRANSMITTED_S
 from podwire.emulator.diagnosis.core.exchanges import is_dropped, probed, with_directions
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor_messages import describe_outage, outages_of
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.topology import Topology
 
@@ -68,8 +69,11 @@ class Sender:
         self.nodes: dict[str, NodeClient] = {}
         # Why some machines cannot take part, by their names.
         self.silent: dict[str, str] = {}
+        self._outages = outages_of(status)
 
     async def __aenter__(self) -> Self:
+        if outage := self._outages.get(self.client.node):
+            raise PodwireError(describe_outage(self.client.node, outage))
         first = [self.client.node]
         if len(self._machines) - len(self.routers) <= MAX_MACHINES_TRACED_FIRST:
             first = list(self._machines.keys() - self.routers)
@@ -115,6 +119,8 @@ class Sender:
     async def _connect(self, name: str) -> None:
         machine = self._machines[name]
         try:
+            if outage := self._outages.get(name):
+                raise PodwireError(describe_outage(name, outage))
             await check_node(machine, self._transport, is_supervised=self._is_supervised)
             if not machine["ready"]:
                 raise PodwireError(

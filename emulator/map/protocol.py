@@ -182,7 +182,8 @@ class ProtocolStream:
             node = self._nodes[name]
             try:
                 if reason := why_down(node):
-                    state = "hung" if node.get("fault") == HANG else "down"
+                    is_frozen = "outage" in node and node["outage"]["state"] == "frozen"
+                    state = "hung" if is_frozen or node.get("fault") == HANG else "down"
                     self._report_absence(name, state, reason)
                 elif len(self._pending) < MAX_PENDING:
                     await self._subscribe(name, node)

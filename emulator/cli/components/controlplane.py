@@ -14,6 +14,7 @@ from podwire.emulator.cli.components.foreground import (
     join_cluster,
     run_in_terminal,
 )
+from podwire.emulator.cli.components.recorder import wait_for_network
 from podwire.emulator.cluster.supervisor.status_document import (
     control_plane_fields,
     ip6_field,
@@ -49,6 +50,7 @@ def run(args: argparse.Namespace) -> int:
     from podwire.emulator.map.feeds import with_feeds
 
     bind = args.bind_address and check_ip("--bind-address", args.bind_address)
+    wait_for_network(args.command_line)
     plan = cluster_plan(args)
     hosts = (bind or plan.api_host, plan.api_host)
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):

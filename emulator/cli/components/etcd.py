@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import functools
 import logging
@@ -76,10 +75,13 @@ def run(args: argparse.Namespace) -> int:
     if args.command:
         return _snapshot(args.command, options, skip="skip-hash-check" in given)
     # Not with foreground.run_in_terminal: importing what it needs would double the start time.
+    from podwire.emulator.cli.components.recorder import wait_for_network
+    from podwire.emulator.cluster.state.start_records import remove_unused_etcd_records
     from podwire.emulator.cluster.supervisor.process import run_component
     from podwire.emulator.host.sockets.health import answering_health_checks
 
-    return run_component(
+    wait_for_network(args.command_line)
+    exit_code = run_component(
         answering_health_checks(
             functools.partial(_serve, options, "open" in given, args.command_line)
         ),
@@ -88,6 +90,8 @@ def run(args: argparse.Namespace) -> int:
         # The log has the error already.
         on_failed=lambda _: None,
     )
+    remove_unused_etcd_records()
+    return exit_code
 
 
 async def _serve(options: Options, is_open: bool, command_line: list[str], env: RoleEnv) -> Any:
@@ -105,12 +109,12 @@ async def _serve(options: Options, is_open: bool, command_line: list[str], env: 
         remove_stale_etcd_switches()
         config = options.config
         for host, port, *_ in config.listen_at or [(config.listen_host, config.listen_port)]:
-            if port:
-                switch.listen(etcd_switch(host, port))
+            if port and (recorder := switch.listen(etcd_switch(host, port))):
+                recorder.remember({"ready": True, "underlay": host})
         env.on_ready(info)
 
     guarded = env.guarded_as(is_open=is_open, option="podwire etcd --open")
-    with contextlib.closing(switch):
+    with switch:
         await run_etcd(options.config, dataclasses.replace(guarded, on_ready=ready))
 
 

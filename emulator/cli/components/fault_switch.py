@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import json
 import os
 import select
@@ -18,10 +19,12 @@ import stat
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from podwire.emulator.base.commands import DEFAULT_CLUSTER, suggesting_for
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cli.components.recorder import Recorder
+from podwire.emulator.cluster.state.start_records import RecordFolder
 from podwire.emulator.cluster.state.switches import mark_stopped, short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
 
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.cluster.state.directory import ClusterDirectory
+    from podwire.emulator.cluster.state.start_records import Phase
     from podwire.emulator.net.faults import ProcessFault
 
 MAX_REQUEST_BYTES: Final = 1024
@@ -40,7 +44,7 @@ SIGNAL_POLL_S: Final = 0.2
 
 
 class FaultSwitch:
-    """Applies the faults of one component; ``close`` it when the component stops."""
+    """Applies the faults of one component, which runs in its ``with`` block."""
 
     def __init__(
         self,
@@ -56,6 +60,7 @@ class FaultSwitch:
         self._directory = directory
         self._control = None if directory is None else directory.sockets / f"{name}.sock"
         self._listeners: dict[socket.socket, Path] = {}
+        self._recorders: list[Recorder] = []
         self._fault: ProcessFault | None = None
         # The component's last status before the fault.
         self._status: dict[str, Any] = {}
@@ -65,16 +70,22 @@ class FaultSwitch:
         # Such as the reader of a shell's process substitution.
         self._inherited_children = _children()
 
-    def listen(self, path: Path) -> None:
-        """Accept faults at ``path``, unless a process of the same name does; it fails to start."""
+    def listen(self, path: Path) -> Recorder | None:
+        """Accept faults at ``path``, and record this start next to it.
+
+        Returns None if that is impossible, as when a process of the same name is running.
+        """
         listener = socket.socket(socket.AF_UNIX)
         try:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with short_address(path) as address, socket.socket(socket.AF_UNIX) as probe:
                 probe.setblocking(False)
-                if not probe.connect_ex(address):
+                # The backlog of a frozen process can be full.
+                if probe.connect_ex(address) in (0, errno.EAGAIN):
                     listener.close()
-                    return
+                    return None
+                recorder = Recorder(self._name, self._command_line, RecordFolder(path))
+                self._recorders.append(recorder)
                 path.unlink(missing_ok=True)
                 listener.bind(address)
             path.chmod(0o600)
@@ -82,19 +93,31 @@ class FaultSwitch:
         except OSError as error:
             listener.close()
             self._log.info("'podwire crash' and 'hang' are unavailable: %s: %s", path, error)
-            return
+            return None
         listener.setblocking(False)
         self._listeners[listener] = path
         asyncio.get_running_loop().add_reader(listener, self._serve, listener)
+        return recorder
 
-    def close(self) -> None:
-        """Stop accepting faults, and remove the sockets."""
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        """Remove the sockets.  A signal cancels a component, which returns only to restart."""
         if self._task is not None:
             self._task.cancel()
         for listener in self._listeners:
             asyncio.get_running_loop().remove_reader(listener)
             listener.close()
         self._remove_switches()
+        if error is None:
+            self._record_end("restarting")
+        else:
+            self._record_end("failed" if isinstance(error, Exception) else "stopped")
+
+    def _record_end(self, phase: Phase) -> None:
+        for recorder in self._recorders:
+            recorder.close(phase)
 
     def _remove_switches(self) -> None:
         for path in self._listeners.values():
@@ -214,6 +237,7 @@ class FaultSwitch:
                 os.waitpid(pid, 0)
 
     def _restart(self, client: socket.socket) -> NoReturn:
+        self._record_end("restarting")
         self._kill_children()
         self._close_sockets(client)
         for listener in self._listeners:
@@ -230,6 +254,7 @@ class FaultSwitch:
             self._control.unlink(missing_ok=True)
         if self._directory is not None:
             self._directory.leave()
+        self._record_end("stopped")
         os._exit(0)
 
 

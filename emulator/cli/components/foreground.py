@@ -13,7 +13,7 @@ import dataclasses
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.components.fault_switch import FaultSwitch
 from podwire.emulator.cli.lifecycle.up import (
@@ -25,6 +25,7 @@ from podwire.emulator.cli.lifecycle.up import (
     read_file,
 )
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.spec.request import Request
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -33,13 +34,16 @@ from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.state.switches import switch_of
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S
 from podwire.emulator.cluster.supervisor.process import run_component
+from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.sockets.health import answering_health_checks
 from podwire.emulator.net.addr import is_port, parse_ip
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
+    from pathlib import Path
 
+    from podwire.emulator.cli.components.recorder import Recorder
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.process import Component
     from podwire.emulator.host.role import RoleEnv
@@ -166,12 +170,24 @@ def run_in_terminal(
         """Do nothing: the log has the error already."""
 
     async def run(env: RoleEnv) -> None:
-        with contextlib.closing(FaultSwitch(name, command_line, env.log, directory)) as switch:
-            switch.listen(switch_of(directory.path, name))
+        is_ready = asyncio.Event()
+
+        def ready(info: str) -> None:
+            is_ready.set()
+            env.on_ready(info)
+
+        with FaultSwitch(name, command_line, env.log, directory) as switch:
+            recorder = switch.listen(switch_of(directory.path, name))
+            own_env = dataclasses.replace(env, on_ready=ready, before_halt=switch.take_effect)
             async with asyncio.TaskGroup() as group:
-                watch = group.create_task(_check_directory(directory), name="directory")
-                await component(dataclasses.replace(env, before_halt=switch.take_effect))
-                watch.cancel()
+                tasks = [group.create_task(_check_directory(directory), name="directory")]
+                if recorder is not None:
+                    control = directory.sockets / f"{name}{CONTROL_SUFFIX}"
+                    recording = _record_status(recorder, control, is_ready)
+                    tasks.append(group.create_task(recording, name="record"))
+                await component(own_env)
+                for task in tasks:
+                    task.cancel()
 
     component_with_health = answering_health_checks(run)
     return run_component(
@@ -185,3 +201,14 @@ async def _check_directory(directory: ClusterDirectory) -> None:
         await asyncio.sleep(CHECK_INTERVAL_S)
         if not directory.exists():
             raise UsageError(f"{directory.path} was removed while this process was running")
+
+
+async def _record_status(recorder: Recorder, control: Path, is_ready: asyncio.Event) -> None:
+    """Store the component's status until it is ready, for the time when it cannot respond."""
+    was_ready = False
+    while not was_ready:
+        with contextlib.suppress(TimeoutError):
+            was_ready = await asyncio.wait_for(is_ready.wait(), CHECK_INTERVAL_S)
+        with contextlib.suppress(PodwireError, OSError):
+            async with ServerClient(control) as client:
+                recorder.remember(await client.status())

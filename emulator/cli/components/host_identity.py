@@ -33,10 +33,10 @@ def host_name(address: str | None) -> str:
     name = socket.gethostname().lower()
     if address is None or not _CONTAINER_ID.fullmatch(name):
         return name
-    return node_name(_name_in_dns(address)) or name
+    return node_name(name_in_dns(address)) or name
 
 
-def _name_in_dns(address: str) -> str:
+def name_in_dns(address: str) -> str:
     """What DNS calls ``address``, empty if nothing; /etc/hosts has only the container's ID."""
     argv = ["getent", "-s", "dns", "hosts", address]
     try:

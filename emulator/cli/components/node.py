@@ -19,6 +19,7 @@ from podwire.emulator.cli.components.foreground import (
     run_in_terminal,
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name
+from podwire.emulator.cli.components.recorder import wait_for_network
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
 from podwire.emulator.cluster.spec.node_addresses import NodeRequest, allocate, check_given_ip
 from podwire.emulator.cluster.spec.node_spec import check_node_name
@@ -67,6 +68,7 @@ def run(args: argparse.Namespace) -> int:
         check_node_name(args.name, "--name")
     if not args.wait >= 0:
         raise UsageError(f"--wait must be a non-negative number of seconds, got {args.wait:g}")
+    wait_for_network(args.command_line)
     plan = cluster_plan(args)
     if plan.spec.fabric is not None:
         raise UsageError(

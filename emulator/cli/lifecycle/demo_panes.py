@@ -29,6 +29,7 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.start_records import remove_unused_etcd_records
 from podwire.emulator.cluster.state.switches import ask, etcd_switch
 
 if TYPE_CHECKING:
@@ -241,6 +242,7 @@ def clean_up(name: str, scratch: Path, etcd_url: str) -> None:
         if asyncio.run(ask(switch)) is None:
             switch.unlink(missing_ok=True)
         directory.remove_leftovers()
+        remove_unused_etcd_records()
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
 

@@ -14,6 +14,7 @@ from podwire.emulator.cluster.client.shutdown import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.contents import own_entries, user_entries
 from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.start_records import compose_command, remove_unused_etcd_records
 
 if TYPE_CHECKING:
     import argparse
@@ -37,6 +38,7 @@ def run(args: argparse.Namespace) -> int:
         note_selection(args)
     directory.remove_leftovers()
     directory.remove_kept_logs()
+    remove_unused_etcd_records()
     print(f"cluster {args.name!r} {result}")
     if note := machines.after_down(was_running=was_running):
         print(note)
@@ -55,11 +57,10 @@ def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
         return False
     if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
         then = "" if keep else f", then run '{suggest('down')}' to remove their files"
-        compose = "docker compose down" if keep else "docker compose down -v"
-        raise UsageError(
-            f"the components of cluster {name!r} were started separately; stop each one in its "
-            f"terminal (Ctrl-C){then}; with Compose, run '{compose}'"
-        )
+        advice = f"stop each one in its terminal (Ctrl-C) or container{then}"
+        if compose := compose_command(directory.path, "down", *([] if keep else ["-v"])):
+            advice = f"run '{compose}'"
+        raise UsageError(f"the components of cluster {name!r} were started separately; {advice}")
     try:
         run_async(stop(directory, keep=keep))
     except TimeoutError:

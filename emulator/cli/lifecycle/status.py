@@ -31,6 +31,7 @@ from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.host.control.interconnect import InterconnectClient, lost_text
+from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip, join_host_port
@@ -87,7 +88,7 @@ def run(args: argparse.Namespace) -> int:
         print(json.dumps(components if args.component else status, indent=2))
     else:
         _print_table(status, components)
-    # An external etcd has no "ready": its health is not checked.
+    # An external etcd has no "ready", unless it is known to be down.
     ready = all(entry.get("ready", True) for entry in components)
     return 0 if ready or not args.component else 1
 
@@ -171,6 +172,8 @@ async def _checked(args: argparse.Namespace, status: ClusterStatus) -> ClusterSt
 def _ready(entry: ComponentStatus) -> str:
     if "lost" in entry:
         return "lost"
+    if "outage" in entry and entry["pid"]:
+        return entry["outage"]["state"]
     if not entry.get("responding", True):
         return "not responding"
     return "yes" if entry["ready"] else "no"
@@ -220,6 +223,9 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     faults = lost_machines(status)
     machines = status.get("machines", ())
     faults += [f"machine {each['name']}: {each['problem']}" for each in machines if each["problem"]]
+    faults += [
+        describe_outage(each["name"], each["outage"]) for each in components if "outage" in each
+    ]
     faults += [fault.with_remedy() for fault in machine_faults(components)]
     faults += [
         f"{fault} ({suggest('heal')})" for fault in map(ActiveFault.from_json, status["cuts"])

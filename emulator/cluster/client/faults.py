@@ -13,12 +13,14 @@ from podwire.emulator.cluster.client.status import (
     check_api_server,
     fetch_status,
     machines_of,
+    outage_error,
     supervisor_of,
 )
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
+from podwire.emulator.host.control.supervisor_messages import outages_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -51,7 +53,8 @@ def injector_of(status: ClusterStatus) -> Injector:
 def failed_servers(status: ClusterStatus) -> str:
     """Name the failed servers, without which no node becomes ready; "" if both work."""
     servers = (status["etcd"], status["controlplane"])
-    return " and ".join(each["name"] for each in servers if each.get("fault") or "lost" in each)
+    failed = (each for each in servers if each.get("fault") or "lost" in each or "outage" in each)
+    return " and ".join(each["name"] for each in failed)
 
 
 class _Separate:
@@ -76,6 +79,9 @@ class _Separate:
             await asyncio.sleep(POLL_S)
 
     async def _ask(self, name: str, **request: object) -> None:
+        outage = outages_of(self._status).get(name)
+        if outage and outage["state"] != "disconnected":
+            raise outage_error(name, outage)
         switch: Path | None = switch_of(Path(self._status["directory"]), name)
         if name == "etcd":
             switch = find_etcd_switch(self._status["etcd"]["endpoints"])

@@ -27,6 +27,7 @@ from podwire.emulator.cluster.state.home import cluster_directory, home
 from podwire.emulator.cluster.state.stored import how_to_go_on
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.host.control.supervisor_messages import machines_of as machines_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.host.watched_process import is_suspended
@@ -34,7 +35,11 @@ from podwire.emulator.host.watched_process import is_suspended
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.supervisor_messages import (
+        ClusterStatus,
+        ComponentStatus,
+        Outage,
+    )
     from podwire.emulator.host.control.transport import Connector
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
@@ -132,10 +137,13 @@ def _silent_supervisor(cluster: ClusterDirectory) -> str:
 def supervisor_of(status: ClusterStatus) -> SupervisorClient:
     """Connect to the supervisor; raises UsageError if the components were started separately."""
     if status["supervisor"] is None:
+        from podwire.emulator.cluster.state.start_records import compose_command
+
+        directory = cluster_directory(status["name"])
+        scale = compose_command(directory, "up", "-d", "--scale", "node=N")
         raise UsageError(
-            "the components of this cluster were started separately: stop or "
-            "start each one in its terminal or container, and add a node with 'podwire node' "
-            "(Compose: 'docker compose up -d --scale node=N')"
+            "the components of this cluster were started separately: stop or start each one in "
+            f"its terminal or container, and add a node with '{scale or 'podwire node'}'"
         )
     return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
 
@@ -157,8 +165,16 @@ def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
     for name in servers_of_api(status, writes=writes):
         if lost := status[name].get("lost"):
             raise PodwireError(f"the API server is unavailable: {lost}")
+        if outage := status[name].get("outage"):
+            raise PodwireError(describe_outage(name, outage))
         if fault := status[name].get("fault"):
             raise _fault_error(fault, name)
+
+
+def outage_error(name: str, outage: Outage) -> PodwireError:
+    """Return the error of a request to a component: a UsageError if nothing listens."""
+    error = PodwireError if outage["state"] == "frozen" else UsageError
+    return error(describe_outage(name, outage))
 
 
 def _fault_error(fault: str, component: str) -> PodwireError:
@@ -174,9 +190,12 @@ async def check_node(
     name = node["name"]
     if lost := node.get("lost"):
         raise PodwireError(f"{name} is unreachable: {lost}")
+    # The control socket does not need the node's network.
+    if (outage := node.get("outage")) and outage["state"] != "disconnected":
+        raise outage_error(name, outage)
     if node.get("fault"):
         raise _fault_error(node["fault"], name)
-    if not node["ready"]:
+    if not node["ready"] and node.get("responding", True):
         return  # it may still respond, or report why not
     try:
         async with (
@@ -224,6 +243,9 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
 
 def unknown_node(status: ClusterStatus, node: str, hint: str) -> UsageError:
     """Return the error for a name that no machine has, with the known names."""
+    for entry in status.get("stopped", ()):
+        if entry["name"] == node:
+            return UsageError(describe_outage(node, entry["outage"]))
     nodes = machines_of(status)
     names = [entry["name"] for entry in nodes]
     shown = abridged(names, 10)

@@ -47,28 +47,23 @@ def stopped_components(directory: Path) -> list[str]:
     return sorted(path.name for path in (directory / SWITCHES).glob("*") if path.is_file())
 
 
-def forget_stopped(directory: Path, names: Iterable[str]) -> None:
-    """Remove the marks of stopped components that will not return."""
-    for switch in (directory / SWITCHES / name for name in names):
-        if switch.is_file():  # not the socket of a component that has started meanwhile
-            with contextlib.suppress(OSError):
-                switch.unlink()
-
-
 def etcd_switch(host: str, port: int) -> Path:
     """Return the socket of the ``podwire etcd`` at this address, which belongs to no cluster."""
     return home() / f".etcd-{quote('127.0.0.1' if host == 'localhost' else host, safe='')}-{port}"
 
 
-def find_etcd_switch(endpoints: Iterable[str]) -> Path | None:
-    """Return the socket of the ``podwire etcd`` that serves these URLs, or None."""
+def etcd_switches(endpoints: Iterable[str]) -> Iterator[Path]:
+    """Yield the sockets that a ``podwire etcd`` which serves these URLs can have."""
     for url in map(urlsplit, endpoints):
         host = url.hostname or ""
         is_local = host == "localhost" or host.startswith("127.")
         for each in (host, "0.0.0.0") if is_local else (host,):
-            if os.path.exists(path := etcd_switch(each, url.port or 0)):
-                return path
-    return None
+            yield etcd_switch(each, url.port or 0)
+
+
+def find_etcd_switch(endpoints: Iterable[str]) -> Path | None:
+    """Return the socket of the ``podwire etcd`` that serves these URLs, or None."""
+    return next(filter(os.path.exists, etcd_switches(endpoints)), None)
 
 
 def remove_stale_etcd_switches() -> None:

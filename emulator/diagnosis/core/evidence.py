@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_changes import DroppedPacket, NodeChange
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
     from podwire.emulator.host.control.reasons import Question, Reason
+    from podwire.emulator.host.control.supervisor_messages import Outage
     from podwire.emulator.kube.changes.records import ObjectChange, ObjectKey
 
 Object = dict[str, Any]
@@ -88,7 +89,7 @@ class Evidence:
     changed_objects: Mapping[ObjectKey, Object] = field(default_factory=dict)
     # The control plane's Unix time at which it returned the journal.
     journal_time: float = 0.0
-    # The seconds since the last injected fault ended, if a supervisor has seen one.
+    # The seconds since the last injected fault or outage ended, if one is known.
     last_fault_s: float | None = None
     # The length of the pauses of each slow machine.
     slow: Mapping[str, float] = field(default_factory=dict)
@@ -96,6 +97,8 @@ class Evidence:
     healable: frozenset[str] = frozenset()
     # False if the components were started separately, in terminals or containers.
     is_supervised: bool = True
+    # Those of them that are stopped, frozen or disconnected, by name.
+    outages: Mapping[str, Outage] = field(default_factory=dict)
     # The API groups of the pod network's own resources.
     network_groups: frozenset[str] = frozenset()
     # Only in a cluster on many real machines: the one that runs each node or server, and for each

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.diagnosis.core.change_lines import change_lines
 from podwire.emulator.diagnosis.core.diffs.remedies import remedy_lines
+from podwire.emulator.diagnosis.core.finding import FindingKind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,10 +60,20 @@ def as_json(findings: Sequence[Finding], evidence: Evidence) -> dict[str, Any]:
     """Return the document of ``-o json``."""
     problems, notes = _problems_and_notes(findings)
     return {
-        "findings": [finding_as_json(problem) for problem in problems],
+        "findings": [
+            finding_as_json(problem) | _outage_fields(problem, evidence) for problem in problems
+        ],
         "notes": [finding_as_json(note) for note in notes],
         "checked": checked(evidence),
     }
+
+
+def _outage_fields(finding: Finding, evidence: Evidence) -> dict[str, Any]:
+    """Return the component that a finding reports as out of service, and what restores it."""
+    outage = evidence.outages.get(finding.node)
+    if outage is None or finding.kind != FindingKind.MACHINE_DOWN:
+        return {}
+    return {"component": finding.node, "commands": [outage["command"]] if outage["command"] else []}
 
 
 def as_text(findings: Sequence[Finding], evidence: Evidence) -> str:

@@ -5,7 +5,7 @@ Clusters of older releases, and components that were started separately, lack so
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
@@ -13,6 +13,23 @@ if TYPE_CHECKING:
 
 # A router's AS number; the key is a keyword of Python.
 _AsNumber = TypedDict("_AsNumber", {"as": int}, total=False)
+
+OutageState = Literal["stopped", "failed", "killed", "frozen", "disconnected"]
+
+
+class Outage(TypedDict):
+    """Why a separately started component does not work, other than by an injected fault."""
+
+    state: OutageState
+    # What follows the component's name in a sentence: "is stopped".
+    problem: str
+    # What to do, and the shell command that does it, if one is known.
+    advice: str
+    command: str
+    # The command for a Compose service whose container no longer exists.
+    recreate: NotRequired[str]
+    # The Node object that remains of a node without a process.
+    node_name: NotRequired[str]
 
 
 class ComponentStatus(_AsNumber, total=False):
@@ -34,6 +51,8 @@ class ComponentStatus(_AsNumber, total=False):
     fault: str
     # The length of its pauses: ``podwire slow``.
     pause_s: float
+    # Only without a supervisor, and only while it lasts.
+    outage: Outage
 
     # Only in a cluster on many machines: the machine that runs it.  If that is another one, ``pid``
     # is 0, and ``remote_pid`` is its process there.
@@ -146,6 +165,8 @@ class ClusterStatus(TypedDict):
     links: NotRequired[list[dict[str, Any]]]
     # The Unix time at which each active fault was injected, by its description; only with faults.
     fault_times: NotRequired[dict[str, float]]
+    # Only without a supervisor, after an outage: the seconds since the last one; 0 during one.
+    last_outage_s: NotRequired[float]
 
     # Added by ``podwire status``: problems of the host, and the injected faults.
     faults: NotRequired[list[str]]
@@ -157,3 +178,25 @@ class ClusterStatus(TypedDict):
 def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines with an emulated kernel: nodes, clients, then routers."""
     return [*status["nodes"], *status.get("clients", ()), *status.get("routers", ())]
+
+
+def outages_of(status: ClusterStatus) -> dict[str, Outage]:
+    """Return the outages of all components, by their names."""
+    servers = (status["etcd"], status["controlplane"])
+    entries = (*servers, *machines_of(status), *status.get("stopped", ()))
+    return {entry["name"]: entry["outage"] for entry in entries if "outage" in entry}
+
+
+def has_exited(outage: Outage | None) -> bool:
+    """Return whether an outage is one without a process."""
+    return outage is not None and outage["state"] in ("stopped", "failed", "killed")
+
+
+def remedy_of(outage: Outage) -> str:
+    """Return the advice for an outage, which ends with its command."""
+    return ": ".join(filter(None, (outage["advice"], outage["command"])))
+
+
+def describe_outage(name: str, outage: Outage) -> str:
+    """Return a component's problem and its remedy, on one line."""
+    return f"{name} {outage['problem']}. {remedy_of(outage)}"

@@ -228,7 +228,7 @@ def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) 
     assert re.search(r"node-1 .* no +0 +stopped", podwire.podwire("status").out)
     assert podwire.podwire("status", "node-1", check=False).code == 1
     report = podwire.podwire("diagnose", check=False).out
-    assert "the terminal or container of node-1" in report
+    assert "Start node-1 again in a terminal" in report
     assert "kubectl delete node node-1" in report
     podwire.kubectl("delete", "node", "node-1")
     assert "node-1" not in podwire.podwire("status").out

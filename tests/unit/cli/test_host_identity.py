@@ -29,7 +29,7 @@ def test_a_container_gives_its_name_without_the_project(container: str, node: st
 
 def test_only_a_container_s_id_is_looked_up(monkeypatch: pytest.MonkeyPatch) -> None:
     known = {"10.10.72.1": "podwire_node_1.podwire_segment"}
-    monkeypatch.setattr(host_identity, "_name_in_dns", lambda address: known.get(address, ""))
+    monkeypatch.setattr(host_identity, "name_in_dns", lambda address: known.get(address, ""))
     monkeypatch.setattr(socket, "gethostname", lambda: "Worker-A")
     assert host_name("10.10.72.1") == "worker-a"
     monkeypatch.setattr(socket, "gethostname", lambda: "3f2a9c01b7de")

@@ -41,5 +41,5 @@ def test_text_and_json() -> None:
 def test_without_a_supervisor_the_log_is_in_the_terminal_or_container() -> None:
     evidence = Evidence(silent={"node-1": "connection refused"}, is_supervised=False)
     (finding,) = causes.diagnose(evidence)
-    assert "docker compose up -d" in finding.remedy
+    assert "compose" not in finding.remedy
     assert finding.remedy.endswith("see the terminal or container of node-1")

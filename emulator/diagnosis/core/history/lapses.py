@@ -63,7 +63,7 @@ def _lapsing_things(evidence: Evidence) -> list[Lapsing]:
             if not periods:
                 continue
             if record["kind"] in _SESSIONS:
-                things.append(_session(name, record, periods))
+                things.append(_session(name, record, periods, evidence))
             elif thing := _container(name, record, periods, evidence):
                 things.append(thing)
     # A container that is restarted also becomes unready, so its restarts come first.
@@ -79,10 +79,10 @@ def last_injection_s(evidence: Evidence) -> float:
     return min(ages)
 
 
-def _session(node: str, record: LapseRecord, periods: list[Period]) -> Lapsing:
+def _session(node: str, record: LapseRecord, periods: list[Period], evidence: Evidence) -> Lapsing:
     peer = record["subject"]
     article = "the " if peer.endswith(" server") else ""
-    log = log_of(node, is_supervised=True)
+    log = log_of(node, is_supervised=evidence.is_supervised)
     return Lapsing(
         subject=Subject("Machine", node),
         node=node,

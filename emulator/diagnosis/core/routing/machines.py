@@ -13,12 +13,14 @@ from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, with_effect
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.places import is_router
+from podwire.emulator.host.control.supervisor_messages import has_exited, remedy_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.supervisor_messages import Outage
 
 # The states of a machine that are failures, each with its predicate.
 _FAILED_STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
@@ -31,7 +33,7 @@ _SERVER_CONSEQUENCES: Final = {
 
 def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the nodes and servers that do not respond, or only slowly."""
-    silent = dict(evidence.silent)
+    silent = {**dict.fromkeys(evidence.outages, ""), **evidence.silent}
     for server in _SERVER_LABELS:
         if _state_of(evidence, server) in _FAILED_STATES:
             silent[server] = ""
@@ -62,6 +64,8 @@ def _state_of(evidence: Evidence, name: str) -> str:
 
 def _is_silence_explained(evidence: Evidence, name: str) -> bool:
     """Return whether a machine's silence is normal, or is covered by another finding."""
+    if name in evidence.outages:
+        return False
     if name in evidence.starting and name not in _SERVER_LABELS:
         return True
     return name in evidence.slow or evidence.hosts.get(name) in evidence.lost
@@ -77,7 +81,11 @@ def _silent_machine(evidence: Evidence, name: str, reason: str) -> Obstacle:
         consequence = _SERVER_CONSEQUENCES.get(name, "it and its pods are unreachable")
 
     state = _state_of(evidence, name)
-    if state in _FAILED_STATES and name in evidence.healable:
+    predicate = _FAILED_STATES.get(state)
+    if outage := evidence.outages.get(name):
+        predicate = outage["problem"]
+        remedy = _how_to_end(outage, evidence, name)
+    elif predicate and name in evidence.healable:
         remedy = f"Restore it: {suggest('heal', name)}"
     else:
         remedy = _how_to_restart(evidence, name)
@@ -86,11 +94,11 @@ def _silent_machine(evidence: Evidence, name: str, reason: str) -> Obstacle:
         FindingKind.MACHINE_DOWN,
         Depth.MACHINE,
         name,
-        problem=f"{label} {_FAILED_STATES.get(state, 'does not respond')}",
+        problem=f"{label} {predicate or 'does not respond'}",
         so=consequence,
         remedy=remedy,
     )
-    if state not in _FAILED_STATES:
+    if not predicate:
         finding = with_effect(finding, reason)
     return Obstacle(finding, Breaks.EVERYTHING, nodes=frozenset([name]))
 
@@ -100,11 +108,21 @@ def _how_to_restart(evidence: Evidence, name: str) -> str:
     log = log_of(name, is_supervised=evidence.is_supervised)
     if evidence.is_supervised:
         return f"Start or resume its process; its log may say why: {log}"
-    remedy = f"Start or resume its process (Compose: docker compose up -d); for its log, {log}"
-    if evidence.get("Node", name) is not None:
-        delete = Command("kubectl delete node", (name,))
-        remedy += f". If you removed it on purpose, delete its Node: {delete}"
-    return remedy
+    return f"Start or resume its process, or wait if it is starting or busy; for its log, {log}"
+
+
+def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
+    """Return the remedy for an outage; its command comes last, where it is easy to copy."""
+    alternatives = []
+    if "recreate" in outage:
+        alternatives.append(f"if it no longer exists: {outage['recreate']}")
+    node = outage.get("node_name", name)
+    if has_exited(outage) and evidence.get("Node", node) is not None:
+        delete = Command("kubectl delete node", (node,))
+        alternatives.append(f"if you removed the node on purpose: {delete}")
+    if not alternatives:
+        return remedy_of(outage)
+    return remedy_of({**outage, "advice": f"{outage['advice']} ({'; '.join(alternatives)})"})
 
 
 def _slow_machine(name: str, pause_s: float) -> Obstacle:

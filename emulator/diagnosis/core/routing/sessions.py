@@ -212,7 +212,7 @@ def _describe(
         state = ": ".join(filter(None, (example["state"], example["error"])))
         problem = f"{_down_sentence(protocol, near, far)} ({state})"
         consequence = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
-        remedy = _remedy(sessions, reporter, example)
+        remedy = _remedy(sessions, reporter, example, evidence)
 
     # A side can consist of servers or addresses, which cannot be the subject.
     node = min(near & evidence.nodes.keys(), default=reporter)
@@ -233,13 +233,15 @@ def _most_informative(sessions: _Sessions) -> tuple[str, Session]:
     return node, session
 
 
-def _remedy(sessions: _Sessions, reporter: str, example: Session) -> str:
+def _remedy(sessions: _Sessions, reporter: str, example: Session, evidence: Evidence) -> str:
     disabled_on = {name for (name, _), session in sessions.items() if session["error"] == DISABLED}
     if disabled_on:
         birdc = "birdc6" if ":" in example["address"] else "birdc"
         commands = [on_node(name, [f"{birdc} enable all"]) for name in sorted(disabled_on)]
         return f"Enable the sessions: {' && '.join(commands)}"
     log = on_node(reporter, [f"journalctl -u {example['daemon']}"])
+    if example["protocol"] == "etcd" and not evidence.is_supervised:
+        return f"Start or resume etcd; if it works, check --etcd-endpoints and read the log: {log}"
     return f"Compare the settings of both ends, and read the log: {log}"
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from podwire import Depth
 from podwire.emulator.base.tls.failures import TlsFailure
+from podwire.emulator.cluster.client.outages import ended
+from podwire.emulator.cluster.state.start_records import Container
 from podwire.emulator.diagnosis.core.obstacle import Breaks
 from podwire.emulator.diagnosis.core.survey import obstacles
 from podwire.emulator.net.topology import Topology
@@ -110,15 +112,15 @@ def test_a_slow_machine_breaks_nothing_even_if_it_missed_the_deadline() -> None:
 
 
 def test_without_a_supervisor_a_registered_node_may_have_been_removed_on_purpose() -> None:
-    restart = (
-        "Start or resume its process (Compose: docker compose up -d); for its log, see the "
-        "terminal or container of node-1"
+    outage = ended("node-1", "stopped", Container("docker", "ab", "p-node-1", service="node"))
+    fields = {"outages": {"node-1": outage}, "is_supervised": False, "topology": Topology()}
+    assert obstacles(cluster("node-0", **fields))[0].finding.remedy == (
+        "Start the container of node-1: docker start p-node-1"
     )
-    fields = {"silent": SILENT, "is_supervised": False, "topology": Topology()}
-    assert obstacles(cluster("node-0", **fields))[0].finding.remedy == restart
     registered = cluster("node-0", objects=[node_object("node-1")], **fields)
     assert obstacles(registered)[0].finding.remedy == (
-        f"{restart}. If you removed it on purpose, delete its Node: kubectl delete node node-1"
+        "Start the container of node-1 (if you removed the node on purpose: "
+        "kubectl delete node node-1): docker start p-node-1"
     )
 
 
