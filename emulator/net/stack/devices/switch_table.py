@@ -69,6 +69,9 @@ class SwitchTable:
         if ip in self.peers:
             self.remove(ip)
         self._removed.pop(ip, None)
+        if mac in self._learned and self._learned[mac][0] != ip:
+            # Its frames were attributed to the machine that had its host address before.
+            del self._learned[mac]
         self.peers[ip] = mac
         self._by_mac[mac] = ip
 

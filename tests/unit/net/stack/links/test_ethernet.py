@@ -222,3 +222,11 @@ def test_tcp_traffic_keeps_neighbours_reachable_without_arp() -> None:
         client.send(b"keepalive")
         lan.advance(60)
     assert set(types) == {ethernet.ETHERTYPE_IPV4}
+
+
+def test_a_peer_regains_its_address_that_was_learned_on_another_port() -> None:
+    table, moved = switch_table.SwitchTable(), bytes.fromhex("020000000002")
+    table.add(1, bytes.fromhex("020000000001"))
+    table.learn(moved, 1, 0.0)
+    table.add(2, moved)
+    assert (table.port_of(moved, 1.0), table.owner_of(moved)) == (2, 2)
