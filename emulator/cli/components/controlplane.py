@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import dataclasses
+import errno
 import os
+import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.control_methods import ServerMethod
-from podwire.emulator.cli.components.foreground import (
+from podwire.emulator.cli.components.cluster_options import (
     add_cluster_options,
+    given_settings,
+    plan_with,
+)
+from podwire.emulator.cli.components.foreground import (
     check_ip,
-    cluster_plan,
     join_cluster,
     run_in_terminal,
 )
 from podwire.emulator.cli.components.recorder import wait_for_network
+from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.emulator.cluster.state.settings_file import write_settings
 from podwire.emulator.cluster.supervisor.status_document import (
     control_plane_fields,
     ip6_field,
@@ -51,9 +58,14 @@ def run(args: argparse.Namespace) -> int:
 
     bind = args.bind_address and check_ip("--bind-address", args.bind_address)
     wait_for_network(args.command_line)
-    plan = cluster_plan(args)
+    name, given = given_settings(args)
+    settings = given.adopting(DEFAULT_SETTINGS)
+    plan = plan_with(name, settings, is_open=args.is_open)
     hosts = (bind or plan.api_host, plan.api_host)
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
+        if not _is_running(plan):
+            # Before the credentials, for which the nodes wait.
+            write_settings(plan.directory, settings)
         credentials = write_credentials(plan)
         config = controlplane_config(plan, credentials, with_feeds)
         config = with_dns_spread(config, plan)
@@ -68,6 +80,13 @@ def run(args: argparse.Namespace) -> int:
             await _serve(plan, config, env)
 
         return run_in_terminal(component, "controlplane", directory, args.command_line)
+
+
+def _is_running(plan: ClusterPlan) -> bool:
+    """Return whether the directory has a control plane already, so that this one will fail."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        return probe.connect_ex(str(plan.socket("controlplane"))) in (0, errno.EAGAIN)
 
 
 async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) -> None:

@@ -7,14 +7,21 @@ project prefix.  So the first container of ``docker compose up --scale node=5`` 
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import os
 import re
 import socket
 import subprocess
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _CONTAINER_ID: Final = re.compile(r"[0-9a-f]{12}")
 # The engine's DNS responds immediately, even for unknown names.
 DNS_TIMEOUT_S: Final = 5.0
+ADDRESS_INTERVAL_S: Final = 1.0
 
 
 def address_towards(host: str) -> str | None:
@@ -28,12 +35,30 @@ def address_towards(host: str) -> str | None:
     return None if own == other or other.startswith("127.") else str(own)
 
 
-def host_name(address: str | None) -> str:
-    """The name of this host, with its address if other hosts know one."""
+async def until_moved(address: str, server: str) -> str:
+    """Describe the change once this host reaches ``server`` from another than ``address``."""
+    while True:
+        await asyncio.sleep(ADDRESS_INTERVAL_S)
+        # Without a network there is no route, until the host is connected again.
+        with contextlib.suppress(OSError):
+            current = await asyncio.to_thread(address_towards, server)
+            if current not in (None, address):
+                return f"the host address has changed from {address} to {current}"
+
+
+def host_name(address: str | None, has_run: Callable[[str], bool] = lambda name: False) -> str:
+    """The name of this host, with its address if other hosts know one.
+
+    ``has_run`` reports whether the cluster has a node of a name.
+    """
     name = socket.gethostname().lower()
     if address is None or not _CONTAINER_ID.fullmatch(name):
         return name
-    return node_name(name_in_dns(address)) or name
+    container = name_in_dns(address)
+    # A node that first ran without the variable keeps the name that it got then.
+    if has_run(former := node_name(container) or name):
+        return former
+    return node_name(container, os.environ.get("PODWIRE_COMPOSE_PROJECT", "")) or name
 
 
 def name_in_dns(address: str) -> str:
@@ -48,11 +73,13 @@ def name_in_dns(address: str) -> str:
     return done.stdout.partition(" ")[2].strip()
 
 
-def node_name(container: str) -> str:
+def node_name(container: str, project: str = "") -> str:
     """The name of a container of a compose project in its network, without the project's name.
 
-    ``demo_node_1.demo_segment`` and, of newer versions, ``demo-node-1.demo_segment``.
+    ``demo_node_1.demo_segment`` and, of newer versions, ``demo-node-1.demo_segment``.  Without
+    ``project``, it is taken from the network's name, which fails with Podman or a custom name.
     """
     name, _, network = container.partition(".")
-    project = network.rpartition("_")[0]
+    if not (project and name.startswith((f"{project}-", f"{project}_"))):
+        project = network.rpartition("_")[0]
     return name.removeprefix(project).strip("-_").replace("_", "-").lower()

@@ -6,25 +6,22 @@ import asyncio
 import contextlib
 import datetime
 import os
-import time
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+import sys
+from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components.adoption import Adoption
+from podwire.emulator.cli.components.cluster_options import add_cluster_options
 from podwire.emulator.cli.components.foreground import (
-    add_cluster_options,
     check_ip,
-    cluster_plan,
     join_cluster,
     run_in_terminal,
 )
-from podwire.emulator.cli.components.host_identity import address_towards, host_name
+from podwire.emulator.cli.components.host_identity import address_towards, host_name, until_moved
 from podwire.emulator.cli.components.recorder import wait_for_network
-from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
-from podwire.emulator.cluster.spec.node_addresses import NodeRequest, allocate, check_given_ip
+from podwire.emulator.cluster.spec.node_addresses import NodeRequest, check_given_ip
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.state.node_registry import NodeRegistry
-from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.net.addr import IP_MAX, is_multicast, parse_ip
 
 if TYPE_CHECKING:
@@ -35,24 +32,22 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.state.pki import CertificateFiles
     from podwire.emulator.host.role import RoleEnv
 
-POLL_S: Final = 0.1
-
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_cluster_options(parser)
+    add_cluster_options(parser, is_node=True)
     parser.add_argument(
         "--name", help="name of the node (default: the name of the host or container)"
     )
     parser.add_argument(
         "--ip",
-        help="emulated address of the node (default: the cluster file's, or the host part of "
-        "--underlay within nodeNetwork)",
+        help="emulated address of the node (default: the cluster file's, the node's last one, "
+        "the host part of --underlay within nodeNetwork, or a free one)",
     )
     parser.add_argument(
         "--underlay",
         metavar="IP",
         help="host address at which other nodes reach this node (default: the source address of "
-        "the route to the API server)",
+        "the route to the API server, or a free loopback address if that is on this host)",
     )
     parser.add_argument(
         "--wait",
@@ -69,31 +64,36 @@ def run(args: argparse.Namespace) -> int:
     if not args.wait >= 0:
         raise UsageError(f"--wait must be a non-negative number of seconds, got {args.wait:g}")
     wait_for_network(args.command_line)
-    plan = cluster_plan(args)
-    if plan.spec.fabric is not None:
-        raise UsageError(
-            "racks, routers and links are not emulated for separately started nodes; start this "
-            "cluster with 'podwire up'"
-        )
+    adoption = Adoption(args)
+    plan = adoption.plan
     host = _underlay(plan, args.underlay)
-    name = args.name or host_name(host)
+    name = args.name or host_name(host, lambda name: os.path.isdir(plan.node_root(name)))
     check_node_name(name, "--name")
     ip = None if args.ip is None else parse_ip(check_ip("--ip", args.ip))
     if ip is not None:
         check_given_ip(plan.spec, name, ip)
+    is_restarting = False
     with (
         join_cluster(plan, name, host or plan.nodes[0].host, plan.api_host) as (plan, directory),
         contextlib.closing(NodeRegistry(plan.directory)) as registry,
     ):
+        adoption.plan = plan
 
         async def component(env: RoleEnv) -> None:
-            with registry.registering(name) as known:
-                node = allocate(plan, NodeRequest(name, ip, host), known)
-                registry.write(known.with_node(node))
-            nodes = {each.spec.name: each for each in (*plan.nodes, node)}
-            await _join(replace(plan, nodes=tuple(nodes.values())), node, registry, args.wait, env)
+            nonlocal is_restarting
+            reason = await _serve(args, adoption, NodeRequest(name, ip, host), registry, env)
+            env.log.warning("%s; restarting", reason)
+            is_restarting = True
 
-        return run_in_terminal(component, name, directory, args.command_line)
+        code = run_in_terminal(component, name, directory, args.command_line)
+        if is_restarting:
+            # A container's name may be unknown at its new address.
+            named = () if args.name else (f"--name={name}",)
+            subcommand, *options = args.command_line
+            os.execv(
+                sys.executable, [sys.executable, "-m", "podwire", subcommand, *named, *options]
+            )
+        return code
 
 
 def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
@@ -116,19 +116,34 @@ def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
     return given
 
 
-async def _join(
-    plan: ClusterPlan, node: NodePlan, registry: NodeRegistry, wait_s: float, env: RoleEnv
-) -> None:
-    """Run the node as soon as the control plane has written the credentials."""
-    from podwire.agents.node.daemon import run_node
-    from podwire.emulator.cluster.components.nodes import separate_node_config
+async def _serve(
+    args: argparse.Namespace,
+    adoption: Adoption,
+    request: NodeRequest,
+    registry: NodeRegistry,
+    env: RoleEnv,
+) -> str:
+    """Run the node until its host address or its settings are outdated, and return the reason."""
+    from podwire.emulator.cluster.components.separate_node import SeparateNode
 
-    await _wait_for_credentials(plan, wait_s, env)
-    await check_network(plan)
-    pair = kubelet_certificate(plan, node, env.log)
-    config = separate_node_config(plan, node, registry)
-    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key)
-    await run_node(config, env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open"))
+    await adoption.settle(args.wait, env.log)
+    plan = adoption.plan
+    if _underlay(plan, args.underlay) != request.host:
+        return f"the route to the API server at {plan.api_host} has another source address"
+    separate = SeparateNode(plan, request, registry)
+    node = await separate.register(env.log)
+    certificate = kubelet_certificate(plan, node, env.log)
+    env = env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open")
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(separate.run(node, certificate, env), name="node")
+        watches = [group.create_task(adoption.until_outdated(), name="node.settings")]
+        if args.underlay is None and request.host is not None:
+            moved = until_moved(request.host, plan.api_host)
+            watches.append(group.create_task(moved, name="node.address"))
+        done, _ = await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
+        for task in (running, *watches):
+            task.cancel()
+    return done.pop().result()
 
 
 def kubelet_certificate(plan: ClusterPlan, node: NodePlan, log: logging.Logger) -> CertificateFiles:
@@ -157,41 +172,3 @@ def kubelet_certificate(plan: ClusterPlan, node: NodePlan, log: logging.Logger) 
     if authority.expired_at is not None:
         log.warning("%s", renewal_note(authority.expired_at))
     return pair
-
-
-async def check_network(plan: ClusterPlan) -> None:
-    """UsageError if the control plane has another pod network or IP family.
-
-    One that cannot be asked, as it is away or in another container, is not waited for.
-    """
-    try:
-        async with (
-            asyncio.timeout(RESPONSE_TIMEOUT_S),
-            ServerClient(plan.socket("controlplane")) as client,
-        ):
-            status = await client.status()
-    except (PodwireError, TimeoutError):
-        return
-    for what, ours, theirs in (
-        ("pod network", plan.spec.network.name, status.get("network")),
-        ("IP family", plan.spec.ip_family, status.get("ip_family", "ipv4")),
-    ):
-        if ours != theirs:
-            raise UsageError(
-                f"this node's {what} is {ours}, the control plane's is {theirs}: "
-                "start both with the same cluster file"
-            )
-
-
-async def _wait_for_credentials(plan: ClusterPlan, timeout_s: float, env: RoleEnv) -> None:
-    """Wait for the kubeconfig, which the control plane writes last; raises UsageError if late."""
-    deadline = time.monotonic() + timeout_s
-    if not plan.kubeconfig.exists():
-        env.log.info("waiting for the control plane to write %s", plan.kubeconfig)
-    while not plan.kubeconfig.exists():
-        if time.monotonic() >= deadline:
-            raise UsageError(
-                f"{plan.kubeconfig} does not exist after {timeout_s:g} s; is the control plane "
-                "running with the same PODWIRE_HOME and cluster name?"
-            )
-        await asyncio.sleep(POLL_S)

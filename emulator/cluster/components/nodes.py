@@ -25,14 +25,13 @@ from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_address
-from podwire.emulator.net.topology import Address, Interface, mac_of
+from podwire.emulator.net.topology import Address, Interface
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping, Sequence
     from typing import Any
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.state.node_registry import NodeRegistry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
@@ -124,34 +123,6 @@ def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Component
     """The component of a node that starts when others run already."""
     config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
     return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
-
-
-def separate_node_config(plan: ClusterPlan, node: NodePlan, registry: NodeRegistry) -> NodeConfig:
-    """Return the configuration of a separately started node, which finds others in ``registry``."""
-    without_kubelet = {each.name for each in plan.spec.machines if not each.has_kubelet}
-
-    def find(*, kubelets: bool) -> tuple[UnderlayEntry, ...]:
-        return tuple(
-            UnderlayEntry(
-                name,
-                format_ip(each.ip),
-                format_mac(mac_of(each.ip)),
-                each.host,
-                each.vxlan_port,
-                each.carrier_port,
-                plan.spec.network.ports.bgp,
-                format_ip(each.ip6) if each.ip6 else "",
-            )
-            for name, each in registry.latest().items()
-            if each.host and name != node.spec.name and (name not in without_kubelet) == kubelets
-        )
-
-    return replace(
-        node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan)),
-        has_local_peers=False,
-        find_nodes=functools.partial(find, kubelets=True),
-        find_machines=functools.partial(find, kubelets=False),
-    )
 
 
 def is_large_cluster(nodes: int, cpus: int) -> bool:

@@ -376,6 +376,14 @@ def has_name(text: str | None) -> bool:
     return isinstance(document, dict) and document.get("name") is not None
 
 
+def stated_text(text: str | None, *path: str) -> str | None:
+    """Return the string at a path of fields, if any; raises UsageError if the file is not YAML."""
+    value = _document(text)
+    for name in path:
+        value = value.get(name) if isinstance(value, dict) else None
+    return value if isinstance(value, str) else None
+
+
 def kubernetes_option(option: str | None, path: str | None, text: str | None) -> str | None:
     """Return the absolute directory of ``--kubernetes``, or else that of the user's cluster file.
 

@@ -17,7 +17,7 @@ from podwire.emulator.cluster.spec.plan import spare_places
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
     from collections.abc import Set as AbstractSet
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -29,7 +29,11 @@ MAX_STORED_NODES: Final = 2 * MAX_NODES
 
 
 class StoredNode(NamedTuple):
-    """The last addresses of a node; ``host`` is empty if it is unknown or another node took it."""
+    """The last addresses of a node.
+
+    ``host`` is empty if another node has taken it.  A node that was recovered, and has not started
+    since, has only ``ip``.
+    """
 
     ip: int
     ip6: int = 0
@@ -48,19 +52,43 @@ class NodeRequest(NamedTuple):
 
 @dataclass(frozen=True)
 class KnownNodes:
-    """The nodes that have started before, and the names of those that are running."""
+    """The nodes that have started before, and which of them are running or certainly deleted."""
 
     stored: Mapping[str, StoredNode] = field(default_factory=dict)
     running: AbstractSet[str] = frozenset()
+    deleted: AbstractSet[str] = frozenset()
+
+    def recovering(self, traces: Iterable[tuple[str, int]]) -> KnownNodes:
+        """Add the nodes that stored no addresses; the first trace of a name or address applies."""
+        stored = dict(self.stored)
+        taken = {each.ip for each in stored.values()}
+        for name, ip in traces:
+            # In early eras, a Node object is named after its address and not after its node.
+            if ip and name not in stored and ip not in taken and name != format_ip(ip):
+                stored[name] = StoredNode(ip)
+                taken.add(ip)
+        return replace(self, stored=stored)
+
+    def with_existing(self, objects: AbstractSet[str]) -> KnownNodes:
+        """Mark the stopped nodes that have none of these Node objects as deleted."""
+        deleted = {
+            name
+            for name, each in self.stored.items()
+            if name not in self.running and objects.isdisjoint((name, format_ip(each.ip)))
+        }
+        return replace(self, deleted=deleted)
 
     def with_node(self, node: NodePlan) -> dict[str, StoredNode]:
         """Return what is stored once a node has started, which comes last."""
         spec = node.spec
-        others = {
-            name: each._replace(host="") if _socket(each) == _socket(node) else each
-            for name, each in self.stored.items()
-            if name != spec.name and each.ip != spec.ip
-        }
+        is_full = len(self.stored) >= MAX_STORED_NODES
+        others = {}
+        for name, each in self.stored.items():
+            is_deleted, is_replaced = name in self.deleted, each.ip == spec.ip
+            if name == spec.name or (is_deleted and (is_replaced or is_full)):
+                continue
+            loses_host = is_deleted or is_replaced or _socket(each) == _socket(node)
+            others[name] = each._replace(host="") if loses_host else each
         if len(others) >= MAX_STORED_NODES:
             raise UsageError(
                 f"the cluster already has {MAX_STORED_NODES} nodes; remove stopped ones with "
@@ -97,6 +125,22 @@ def allocate(plan: ClusterPlan, request: NodeRequest, known: KnownNodes) -> Node
     return node
 
 
+def locate(
+    stored: Mapping[str, StoredNode], reported: Mapping[str, StoredNode]
+) -> dict[str, StoredNode]:
+    """Return the nodes whose host addresses are known; the stored ones take precedence."""
+    started = {name: each for name, each in stored.items() if each.carrier_port}
+    ips = {each.ip for each in started.values()}
+    others = {
+        name: each
+        for name, each in reported.items()
+        if name not in started and each.ip and each.ip not in ips
+    }
+    nodes = others | started
+    owners = {_socket(each): name for name, each in nodes.items() if each.host}
+    return {name: each for name, each in nodes.items() if owners.get(_socket(each)) == name}
+
+
 def check_given_ip(spec: ClusterSpec, name: str, ip: int) -> None:
     """Raise UsageError if the cluster file does not allow this value of ``--ip``."""
     if ip not in spec.node_network:
@@ -121,7 +165,7 @@ def _planned_owners(spec: ClusterSpec, name: str) -> dict[int, str]:
 
 
 def _reject_taken(source: str, name: str, ip: int, known: KnownNodes) -> None:
-    """Raise UsageError if a running node has the address; a stopped one loses it."""
+    """Raise UsageError if a running node has the address."""
     for other, each in known.stored.items():
         if each.ip == ip and other != name and other in known.running:
             raise UsageError(
@@ -133,19 +177,21 @@ def _reject_taken(source: str, name: str, ip: int, known: KnownNodes) -> None:
 def _choose_ip(spec: ClusterSpec, request: NodeRequest, known: KnownNodes) -> int:
     """Return the node's last address, else the one derived from its host's, else a free one."""
     network = spec.node_network
-    taken = {each.ip for name, each in known.stored.items() if name != request.name}
-    taken.update(_planned_owners(spec, request.name))
+    network_end = network.broadcast
+    taken = {*_planned_owners(spec, request.name), *(known.stored[n].ip for n in known.running)}
     last = known.stored.get(request.name)
     if last is not None and last.ip in network and last.ip not in taken:
         return last.ip
-    taken |= {spec.etcd_ip, network.network, network.broadcast}
-    taken |= {each.gateway for each in spec.machines}
+    taken |= {each.ip for name, each in known.stored.items() if name not in known.deleted}
+    taken |= {spec.etcd_ip, network.network, network_end, *(each.gateway for each in spec.machines)}
     if request.host is not None and (derived := derived_ip(spec, request.host)) not in taken:
         return derived
-    first = min(network.network + FIRST_NODE_OFFSET, network.broadcast)
-    for ip in itertools.chain(range(first, network.broadcast), range(network.network, first)):
-        if ip not in taken and not (spec.balancer_pool and ip in spec.balancer_pool):
-            return ip
+    first = min(network.network + FIRST_NODE_OFFSET, network_end)
+    # The addresses of deleted nodes come last, because pod networks remember them for a while.
+    for avoided in (taken | {each.ip for each in known.stored.values()}, taken):
+        for ip in itertools.chain(range(first, network_end), range(network.network, first)):
+            if ip not in avoided and not (spec.balancer_pool and ip in spec.balancer_pool):
+                return ip
     raise UsageError(
         f"nodeNetwork {network} has no free address for node {request.name}; release that of a "
         "stopped node with 'kubectl delete node NAME'"
@@ -167,7 +213,9 @@ def _at_address(spec: ClusterSpec, name: str, ip: int) -> NodeSpec:
 
 def _at_spare_place(plan: ClusterPlan, spec: NodeSpec, known: KnownNodes) -> NodePlan:
     """Return the node at the spare loopback address that it had last, else at an unused one."""
-    owners = {_socket(each): name for name, each in known.stored.items()}
+    owners = {
+        _socket(each): name for name, each in known.stored.items() if name not in known.deleted
+    }
     places = spare_places(plan, spec, len(known.stored) + 1)
     for owner in (spec.name, None):
         for place in places:

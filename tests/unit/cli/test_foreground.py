@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import logging
 import os
 import tempfile
 from pathlib import Path
@@ -11,22 +10,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import VALID_FOR
-from podwire.emulator.cli.components.node import check_network
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
+from podwire.emulator.cluster.spec.plan import preferred_range
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range
-from podwire.emulator.host.sockets.control import ControlServer
 from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.host.sockets.control import Call
 
 ELSEWHERE = ["--underlay", "127.9.9.9"]
 
@@ -135,27 +128,6 @@ def test_a_certificate_is_reissued_when_it_has_expired(tmp_path: Path) -> None:
     before = pair.cert.read_bytes()
     later = Authority(tmp_path / "pki", now + VALID_FOR)
     assert later.issue("admin", "kubernetes-admin").cert.read_bytes() != before
-
-
-async def test_a_node_whose_pod_network_differs_from_the_control_plane_is_rejected(
-    short_home: Path,
-) -> None:
-    def plan(text: str) -> ClusterPlan:
-        return make_plan(load_spec(text), short_home.parent, 77, short_home.parent)
-
-    async def status(call: Call) -> dict[str, str]:
-        return {"network": "calico"}
-
-    # An unreachable control plane does not prevent the start.
-    await check_network(plan("network: flannel"))
-    control = ControlServer({"status": status}, logging.getLogger("podwire"))
-    await control.listen(str(plan("").socket("controlplane")))
-    try:
-        await check_network(plan("network: calico"))
-        with pytest.raises(UsageError, match="network is flannel, the control plane's is calico"):
-            await check_network(plan("network: flannel"))
-    finally:
-        await control.close()
 
 
 def test_a_control_plane_that_cannot_write_names_the_directory(

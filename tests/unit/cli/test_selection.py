@@ -7,7 +7,7 @@ import importlib
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components.foreground import cluster_plan
+from podwire.emulator.cli.components.cluster_options import given_settings
 from podwire.emulator.cli.lifecycle.up import request_of
 from podwire.emulator.cli.main import complete_parser, main, module_of
 from podwire.emulator.cluster.spec.kind_origin import marker
@@ -110,7 +110,7 @@ def test_a_cluster_file_s_name_wins_over_the_variable(text, option, name, parser
     up = parser.parse_args(["up", *file, *(["--name", option] if option else [])])
     assert request_of(up)[1].name == name
     alone = parser.parse_args(["controlplane", *file, *(["--cluster", option] if option else [])])
-    assert cluster_plan(alone).spec.name == name
+    assert given_settings(alone)[0] == name
 
 
 @pytest.mark.parametrize("text", ["[", "- a", "name: [a]"])

@@ -1,0 +1,155 @@
+"""Completes the options of a separately started node with those of its control plane."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
+from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
+from podwire.emulator.cli.lifecycle.up import read_file
+from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
+from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS, SharedSettings
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.settings_file import read_settings
+from podwire.emulator.host.control.client import ServerClient
+
+if TYPE_CHECKING:
+    import argparse
+    import logging
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+POLL_S: Final = 0.1
+STATUS_INTERVAL_S: Final = 1.0
+# How long a node that contradicts a stopped control plane waits for it to start with other options.
+CONTRADICTION_WAIT_S: Final = 10.0
+
+
+class Adoption:
+    """The ``settings`` and the ``plan`` of a node's cluster.  All methods can raise UsageError."""
+
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._name, self._given = given_settings(args)
+        self._is_open: bool = args.is_open
+        self._directory = cluster_directory(self._name)
+        self._last_read = read_settings(self._directory)
+        self._stored = self._with_text(self._last_read)
+        self.settings = self._adopted()
+        self.plan = self._plan()
+        # Whether the settings are those of a running control plane, and not of its last run.
+        self._is_confirmed = False
+
+    async def settle(self, timeout_s: float, log: logging.Logger) -> None:
+        """Wait until the control plane has started once, and adopt its settings."""
+        await self._wait_for_credentials(timeout_s, log)
+        deadline = time.monotonic() + min(timeout_s, CONTRADICTION_WAIT_S)
+        if (contradiction := await self._refresh()) and not self._is_confirmed:
+            log.info("waiting for the control plane, which last ran with another network")
+        while contradiction:
+            if self._is_confirmed or time.monotonic() >= deadline:
+                raise UsageError(contradiction)
+            await asyncio.sleep(POLL_S)
+            contradiction = await self._refresh()
+        if self.settings != self._given.adopting(DEFAULT_SETTINGS):
+            log.info("using the control plane's settings: %s", _summary(self.plan))
+
+    async def until_outdated(self) -> str:
+        """Return the reason if a control plane that was down starts with other settings."""
+        used = self.settings
+        while not self._is_confirmed:
+            await asyncio.sleep(STATUS_INTERVAL_S)
+            if contradiction := await self._refresh():
+                raise UsageError(contradiction)
+            if self.settings != used:
+                return f"the control plane has started with other settings: {_summary(self.plan)}"
+        return await asyncio.Future[str]()
+
+    async def _refresh(self) -> str:
+        """Adopt the current settings; describe how the node's own contradict them, if they do."""
+        running = await self._running_network()
+        self._is_confirmed = running is not None
+        if (read := read_settings(self._directory)) != self._last_read:
+            self._last_read, self._stored = read, self._with_text(read)
+            self.settings = self._adopted()
+            self.plan = replace(self._plan(), sockets=self.plan.sockets)
+        # The control planes of earlier releases store no settings.
+        plane = self._stored or running
+        return "" if plane is None else self.settings.contradiction(plane)
+
+    def _with_text(self, stored: SharedSettings | None) -> SharedSettings | None:
+        """Add the text of the control plane's cluster file, if only its path was stored."""
+        if stored is None or stored.file is None or stored.text is not None:
+            return stored
+        if os.path.isfile(stored.file):
+            return stored._replace(text=read_file(stored.file))
+        if not self._given.text:
+            raise UsageError(
+                f"the control plane's cluster file is not at {stored.file}, and was not stored "
+                "because it may contain a password; pass it to this node too"
+            )
+        return stored
+
+    def _adopted(self) -> SharedSettings:
+        settings = self._given.adopting(self._stored or DEFAULT_SETTINGS)
+        access = settings.etcd_access
+        if access.user and access != self._given.etcd_access:
+            access = replace(access, password=os.environ.get(PASSWORD_VARIABLE, ""))
+            if not access.password and not networks.find(str(settings.network)).discovers_nodes:
+                raise UsageError(
+                    f"the control plane uses the etcd user {access.user!r}, whose password is not "
+                    f"stored; set {PASSWORD_VARIABLE}, or pass --user"
+                )
+        return settings._replace(etcd_access=access)
+
+    def _plan(self) -> ClusterPlan:
+        try:
+            plan = plan_with(self._name, self.settings, is_open=self._is_open)
+        except UsageError:
+            # The fields of an adopted cluster file may not exist in another network.
+            if self._stored and (contradiction := self.settings.contradiction(self._stored)):
+                raise UsageError(contradiction) from None
+            raise
+        if plan.spec.fabric is not None:
+            raise UsageError(
+                "racks, routers and links are not emulated for separately started nodes; start "
+                "this cluster with 'podwire up'"
+            )
+        return plan
+
+    async def _running_network(self) -> SharedSettings | None:
+        """Return the network that the control plane reports; None if it does not respond."""
+        try:
+            async with (
+                asyncio.timeout(RESPONSE_TIMEOUT_S),
+                ServerClient(self.plan.socket("controlplane")) as client,
+            ):
+                status = await client.status()
+        except (PodwireError, TimeoutError):
+            return None
+        return SharedSettings(
+            network=str(status.get("network")), ip_family=str(status.get("ip_family", "ipv4"))
+        )
+
+    async def _wait_for_credentials(self, timeout_s: float, log: logging.Logger) -> None:
+        """Wait for the kubeconfig, which the control plane writes last."""
+        kubeconfig, deadline = self.plan.kubeconfig, time.monotonic() + timeout_s
+        if not kubeconfig.exists():
+            log.info("waiting for the control plane to write %s", kubeconfig)
+        while not kubeconfig.exists():
+            if time.monotonic() >= deadline:
+                raise UsageError(
+                    f"{kubeconfig} does not exist after {timeout_s:g} s; is the control plane "
+                    "running with the same PODWIRE_HOME and cluster name?"
+                )
+            await asyncio.sleep(POLL_S)
+
+
+def _summary(plan: ClusterPlan) -> str:
+    spec = plan.spec
+    return f"{spec.network.name}, {spec.ip_family}, etcd at {', '.join(plan.etcd_endpoints)}"

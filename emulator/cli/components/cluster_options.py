@@ -1,0 +1,125 @@
+"""The options that describe the cluster of a separately started control plane or node."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.commands import DEFAULT_CLUSTER
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
+from podwire.emulator.cli.lifecycle.up import (
+    NAME_HELP,
+    add_file_argument,
+    add_flag,
+    name_file_in_errors,
+    name_override,
+    read_file,
+)
+from podwire.emulator.cluster.spec.cluster_file import stated_text
+from podwire.emulator.cluster.spec.conflicts import pool_overlap
+from podwire.emulator.cluster.spec.names import check_cluster_name
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
+from podwire.emulator.cluster.spec.request import Request
+from podwire.emulator.cluster.spec.shared_settings import DEFAULT_ETCD, SharedSettings
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.net.addr import is_port
+
+if TYPE_CHECKING:
+    import argparse
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+
+def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = False) -> None:
+    """Add the cluster file and the real addresses of etcd and the API server."""
+    adopted = "the control plane's, or " if is_node else ""
+    add_file_argument(parser)
+    parser.add_argument("--cluster", metavar="NAME", help=NAME_HELP)
+    add_flag(parser, "network")
+    add_flag(parser, "ip_family")
+    parser.add_argument(
+        "--etcd-endpoints",
+        metavar="URLS",
+        help=f"comma-separated URLs of etcd (default: {adopted}{DEFAULT_ETCD})",
+    )
+    add_etcd_access_options(parser)
+    add_flag(parser, "is_open")
+    parser.add_argument(
+        "--server",
+        metavar="HOST[:PORT]",
+        help=f"host address of the API server (default: {adopted}derived from the cluster's name)",
+    )
+
+
+def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
+    """Return the cluster's name, and the settings on the command line."""
+    text = read_file(args.file)
+    endpoints = () if args.etcd_endpoints is None else _endpoints(args.etcd_endpoints)
+    # A component restarts by executing its command again, and then needs the password.
+    access = etcd_access(args, keeps_variable=True)
+    override = name_override(args.cluster, args.file, text)
+    with name_file_in_errors(args.file):
+        in_file = stated_text(text, "name")
+        name = override or (DEFAULT_CLUSTER if in_file is None else in_file)
+        check_cluster_name(name)
+    return name, SharedSettings(
+        args.file, text, args.network, args.ip_family, endpoints, access, args.server
+    )
+
+
+def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterPlan:
+    """Return the plan of a cluster whose components are started one by one; writes nothing."""
+    request = Request(
+        settings.text,
+        name,
+        network=settings.network,
+        etcd_endpoints=settings.etcd_endpoints,
+        etcd_access=settings.etcd_access,
+        is_open=is_open,
+        ip_family=settings.ip_family,
+    )
+    with name_file_in_errors(settings.file):
+        spec = request.spec()
+    _reject_real_control_plane(spec.name)
+    if overlap := pool_overlap(spec):
+        print(f"podwire: warning: {overlap}", file=sys.stderr, flush=True)
+    plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
+    if settings.server is not None:
+        host, port = _server(settings.server, plan.api_port)
+        plan = dataclasses.replace(plan, api_host=host, api_port=port)
+    return plan
+
+
+def _reject_real_control_plane(name: str) -> None:
+    """Raise UsageError if the directory belongs to a cluster of ``podwire up --kubernetes``."""
+    record = read_record(cluster_directory(name))
+    if record is not None and record.request.kubernetes:
+        raise UsageError(
+            f"cluster {name!r} has a real control plane (--kubernetes), so its components cannot "
+            "run separately; give this one another name with --cluster"
+        )
+
+
+def _endpoints(text: str) -> tuple[str, ...]:
+    """The URLs of ``--etcd-endpoints``; raises UsageError if one is invalid."""
+    found = tuple(filter(None, text.split(",")))
+    for url in found:
+        scheme, separator, rest = url.partition("://")
+        host, _, port = rest.rstrip("/").rpartition(":")
+        if not separator or scheme not in ("http", "https") or not host or not is_port(port):
+            raise UsageError(
+                f"--etcd-endpoints must have the form http(s)://HOST:PORT, got {url!r}"
+            )
+    if not found:
+        raise UsageError("--etcd-endpoints needs at least one URL")
+    return found
+
+
+def _server(text: str, default_port: int) -> tuple[str, int]:
+    host, colon, port = text.partition(":")
+    if not host or "/" in text or (colon and not is_port(port)):
+        raise UsageError(f"--server must have the form HOST or HOST:PORT, got {text!r}")
+    return host, int(port) if colon else default_port

@@ -1,0 +1,77 @@
+"""The settings that separately started nodes adopt from their control plane."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from podwire.agents import networks
+from podwire.emulator.cluster.spec.cluster_file import stated_text
+from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
+
+DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
+# The fields of a cluster file for the passwords of etcd and Weave, and for the keys of gossip.
+_SECRET_FIELD: Final = re.compile("password|encryption", re.IGNORECASE)
+
+
+class SharedSettings(NamedTuple):
+    """What all components of a cluster must agree on; a setting that is not given is empty."""
+
+    # The path of the cluster file, and its content.
+    file: str | None = None
+    text: str | None = None
+    network: str | None = None
+    ip_family: str | None = None
+    etcd_endpoints: tuple[str, ...] = ()
+    etcd_access: EtcdAccess = NO_ACCESS
+    # HOST[:PORT] of the API server.
+    server: str | None = None
+
+    def adopting(self, other: SharedSettings) -> SharedSettings:
+        """Take from ``other`` what neither an option nor the cluster file sets."""
+        # The other's options override its cluster file, also where both have that file.
+        network, family = stated_network(None if self.text == other.text else self.text)
+        with_file = self if self.text else other
+        has_own_etcd = bool(self.etcd_endpoints) or self.etcd_access != NO_ACCESS
+        return SharedSettings(
+            with_file.file,
+            with_file.text,
+            self.network or network or other.network,
+            self.ip_family or family or other.ip_family,
+            self.etcd_endpoints or other.etcd_endpoints,
+            self.etcd_access if has_own_etcd else other.etcd_access,
+            other.server if self.server is None else self.server,
+        )
+
+    def without_secrets(self) -> SharedSettings:
+        """Remove etcd's password, and the text of a cluster file that may have one."""
+        return self._replace(
+            text=None if _SECRET_FIELD.search(self.text or "") else self.text,
+            etcd_endpoints=tuple(re.sub("//.*@", "//", url) for url in self.etcd_endpoints),
+            etcd_access=replace(self.etcd_access, password=""),
+        )
+
+    def contradiction(self, plane: SharedSettings) -> str:
+        """Describe how a node's network differs from the control plane's; "" if it does not."""
+        for what, option, field, ours, theirs in (
+            ("pod network", "--network", "network", self.network, plane.network),
+            ("IP family", "--ip-family", "ipFamily", self.ip_family, plane.ip_family),
+        ):
+            if ours != theirs:
+                advice = f"omit {option}, or pass {option} {theirs}"
+                if self.text != plane.text and ours in stated_network(self.text):
+                    advice = f"start both with the same cluster file, or remove its field {field}"
+                return f"this node's {what} is {ours}, the control plane's is {theirs}: {advice}"
+        return ""
+
+
+def stated_network(text: str | None) -> tuple[str | None, str | None]:
+    """Return the pod network and the IP family that a cluster file sets, if it does."""
+    network = stated_text(text, "network", "type") or stated_text(text, "network")
+    return network, stated_text(text, "ipFamily")
+
+
+DEFAULT_SETTINGS: Final = SharedSettings(
+    network=networks.DEFAULT, ip_family="ipv4", etcd_endpoints=(DEFAULT_ETCD,)
+)
