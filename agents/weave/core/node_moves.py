@@ -1,11 +1,11 @@
-"""Compares two lookups of the host addresses of separately started nodes."""
+"""Compares the known addresses of separately started nodes with a new lookup."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Set
 
 
 class Place(NamedTuple):
@@ -23,12 +23,12 @@ class Moves(NamedTuple):
 
 
 def find_moves(
-    known: Mapping[str, Place], previous: Mapping[str, Place], found: Mapping[str, Place]
+    known: Mapping[str, Place], found: Mapping[str, Place], connected: Set[str]
 ) -> Moves:
-    """Return how the lookup ``found``, which follows ``previous``, changes the ``known`` places.
+    """Return how the lookup ``found`` changes the ``known`` places.
 
-    A known node that no lookup has listed has connected on its own.  It stays until another node
-    takes one of its addresses.
+    A node that the lookup lacks stays while it is ``connected`` and no other has its addresses: it
+    may have just started, or its Node may have been deleted by mistake.
     """
     arrived = [name for name, place in found.items() if known.get(name) != place]
     hosts = {place.host for place in found.values()}
@@ -37,6 +37,6 @@ def find_moves(
     def has_departed(name: str, place: Place) -> bool:
         if name in found:
             return found[name] != place
-        return name in previous or place.host in hosts or place.ip in ips
+        return name not in connected or place.host in hosts or place.ip in ips
 
     return Moves([name for name, place in known.items() if has_departed(name, place)], arrived)

@@ -94,6 +94,10 @@ class MeshDaemon(asyncio.DatagramProtocol):
         """True while the router runs."""
         return self._datagrams is not None and not self._has_ended
 
+    def is_connected(self, peer: int) -> bool:
+        """Return whether there is a direct connection with a peer."""
+        return peer in self._mesh.connections
+
     def connect(self, peers: Iterable[str], *, replace: bool = False) -> None:
         """Configure peers, given as ``IP[:PORT]`` with emulated addresses; raises MeshError."""
         self._mesh.connect(map(self._addresses.real, peers), replace=replace, now=self._loop.time())

@@ -74,8 +74,8 @@ class Founding:
         owners, nicknames = self._allocator.ring.peers(), self._allocator.nicknames
         if owners and set(self._takeover.missing()) == owners:
             self._env.log.warning(
-                "all pod addresses belong to unreachable nodes (%s); start one of them, or remove "
-                "one permanently with 'kubectl delete node'",
+                "all pod addresses belong to unreachable nodes (%s); start one of them, or, if one "
+                "will not return, delete its Node or run 'weave rmpeer NAME' on this node",
                 ", ".join(sorted(nicknames.get(peer) or format_name(peer) for peer in owners)),
             )
 

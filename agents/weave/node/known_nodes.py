@@ -44,8 +44,8 @@ class KnownNodes:
     """Iterates over all known nodes, including ``own``.
 
     A supervised node begins with those of the cluster file.  A separately started node begins
-    alone, and knows only nodes that have run; ``underlay`` is empty for one that has lost its host
-    address to another.
+    alone, and knows only nodes that have run; ``underlay`` is empty for one that has left its host
+    address and has no new one.
     """
 
     def __init__(self, machine: Machine) -> None:
@@ -55,7 +55,6 @@ class KnownNodes:
             raise UsageError(f"node {config.name} is not in the cluster file")
         self.own = own
         self._nodes = config.nodes if config.find_nodes is None else (own,)
-        self._last_lookup: tuple[UnderlayEntry, ...] = ()
         self.addresses = NodeAddresses(
             own.underlay, [(node.underlay, node.ip) for node in self._nodes], machine.real_address
         )
@@ -71,14 +70,17 @@ class KnownNodes:
     def look_up(self, daemon: MeshDaemon) -> None:
         """Connect to separately started nodes that are new, or have another address now."""
         find_nodes = self._machine.config.find_nodes
-        if find_nodes is None or (found := find_nodes()) == self._last_lookup:
+        if find_nodes is None:
             return
-        moves = find_moves(_places(self.others), _places(self._last_lookup), _places(found))
-        self._last_lookup = found
+        found, others = find_nodes(), self.others
+        connected = {node.name for node in others if daemon.is_connected(peer_name(node))}
+        moves = find_moves(_places(others), _places(found), connected)
+        if not (moves.departed or moves.arrived):
+            return
         nodes = {node.name: node for node in self._nodes}
         # Departures come first, because nodes may have exchanged their addresses.
         for name in moves.departed:
-            daemon.disconnect(nodes[name].underlay, "the node's host address has changed")
+            daemon.disconnect(nodes[name].underlay, "the node has left its host address")
             self._forget_address(nodes[name], daemon)
             nodes[name] = replace(nodes[name], underlay="")
         arrived = [node for node in found if node.name in moves.arrived]
@@ -96,12 +98,13 @@ class KnownNodes:
         """Report a node that has joined later: of all peers only nodes are named so."""
         peer, host = connection.peer, connection.address.partition(":")[0]
         ip = self.addresses.shown(host)
-        if peer is None or any(node.ip == ip for node in self._nodes):
+        if peer is None or any(node.ip == ip and node.underlay for node in self._nodes):
             return
         mac = format_mac(mac_of(parse_ip(ip)))
         entry = replace(self.own, name=peer.nickname, ip=ip, mac=mac, underlay=host)
         if peer_name(entry) == peer.name:
-            self._nodes = (*self._nodes, entry)
+            kept = (node for node in self._nodes if node.underlay or node.name != entry.name)
+            self._nodes = (*kept, entry)
             self._machine.nodes_changed([entry], [])
 
     def remove(self, name: str, daemon: MeshDaemon) -> None:

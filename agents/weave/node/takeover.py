@@ -107,7 +107,11 @@ class Takeover:
         elect = functools.partial(peer_list.elect_founder, peer=own, cluster=self._cluster)
         if await self._change(elect):
             return self._peer
-        return peer_list.founder_of(_annotations(await self._read()))
+        listed = _annotations(await self._read())
+        founder = peer_list.founder_of(listed)
+        if founder is not None and (node := peer_list.nodes_of(listed).get(format_name(founder))):
+            self._addresses.allocator.nicknames.setdefault(founder, node)
+        return founder
 
     async def leave(self) -> None:
         """This node is removed: take it from the list.  Raises ApiError, ApiUnreachableError."""

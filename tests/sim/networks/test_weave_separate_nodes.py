@@ -100,7 +100,9 @@ def test_nodes_that_never_ran_are_neither_awaited_nor_dialed(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("is_partitioned", [False, True])
-def test_nodes_that_start_together_create_one_ring(tmp_path: Path, is_partitioned: bool) -> None:
+def test_nodes_that_start_together_create_one_ring(
+    tmp_path: Path, is_partitioned: bool, caplog: pytest.LogCaptureFixture
+) -> None:
     async def scenario(world: World) -> None:
         terminals = await Terminals.create(world, tmp_path)
         terminals.is_partitioned = is_partitioned
@@ -108,7 +110,8 @@ def test_nodes_that_start_together_create_one_ring(tmp_path: Path, is_partitione
         nodes = [terminals.start(n, root=tmp_path / f"host-{n}" / "root") for n in range(4)]
         if is_partitioned:
             await asyncio.sleep(60)
-            assert sum(node.is_ready for node in nodes) == 1
+            (founder,) = (node for node in nodes if node.is_ready)
+            assert caplog.text.count(f"belong to unreachable nodes ({founder.name})") == 3
             terminals.is_partitioned = False
         await terminals.check_healthy(*nodes, within_s=WITHIN_S if is_partitioned else 4)
         assert len(seeds_on_disks(tmp_path)) == 1
@@ -169,7 +172,7 @@ def test_joining_in_order_gives_the_ranges_of_a_supervised_cluster(tmp_path: Pat
 
 
 @pytest.mark.parametrize("password", ["", "sesame"])
-@pytest.mark.parametrize("hosts", [(3, 2), (2, 1)], ids=["move", "exchange"])
+@pytest.mark.parametrize("hosts", [(3, 2), (2, 1), (2, 3)], ids=["move", "exchange", "shift"])
 def test_peers_follow_nodes_to_other_hosts(
     tmp_path: Path, password: str, hosts: tuple[int, int]
 ) -> None:
