@@ -39,12 +39,19 @@ class HostSockets:
 
     def send(self, data: bytes, ip: int, port: int) -> None:
         """Send a datagram; it may be lost.  Responses arrive at the advertised port."""
-        if self._socket is None:
-            self._socket = self._guard.udp_socket()
+        with contextlib.suppress(OSError):
+            (self._socket or self._open()).sendto(data, (format_ip(ip), port))
+
+    def _open(self) -> socket.socket:
+        """Raise OSError if the host has lost the address, as a disconnected container has."""
+        self._socket = self._guard.udp_socket()
+        try:
             self._held = HeldPorts.hold_for(self._socket, self._host)
             self._socket.bind((self._host, self._held.ports[0] if self._held else 0))
-        with contextlib.suppress(OSError):
-            self._socket.sendto(data, (format_ip(ip), port))
+        except OSError:
+            self.close()
+            raise
+        return self._socket
 
     async def open_connection(
         self, host: str, port: int
