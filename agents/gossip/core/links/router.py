@@ -215,7 +215,9 @@ class Router:
             return
         self._links.forget(released, now)
         if address in graph.failed:
-            self._links.has_failed(address, now)
+            # A node that has left tests no links.
+            if graph.own in graph.nodes:
+                self._links.has_failed(address, now)
         elif had_failed and address not in self._links.down:
             self._digests.compare_with(address)
         self._watched = None
