@@ -25,10 +25,14 @@ KEEP_EMPTY_S: Final = 30.0
 
 
 class Known(NamedTuple):
-    """Subnets that others announce, and those of nodes that failed and may come back."""
+    """Subnets that others announce, and those of nodes that failed and may come back.
+
+    ``planned`` are those that nodes of the cluster file will take at their first start.
+    """
 
     taken: frozenset[Prefix]
     reserved: frozenset[Prefix]
+    planned: frozenset[Prefix] = frozenset()
 
 
 def known_subnets(members: Iterable[MemberRecord], own_name: str) -> Known:
@@ -65,10 +69,10 @@ class SubnetPlan(NamedTuple):
         """The first subnet of the node's share."""
         return self._subnet(self.number % self.total)
 
-    def firsts_of_others(self) -> list[Prefix]:
+    def firsts_of_others(self) -> frozenset[Prefix]:
         """Return the first subnet of each other node's share."""
         numbers = range(min(self.nodes, self.total))
-        return [self._subnet(number) for number in numbers if number != self.number]
+        return frozenset(self._subnet(number) for number in numbers if number != self.number)
 
     def accepts(self, subnet: Prefix) -> bool:
         """True if ``subnet`` is one of them."""
@@ -77,10 +81,13 @@ class SubnetPlan(NamedTuple):
     def choose(self, own: Collection[Prefix], known: Known, rng: random.Random) -> Prefix | None:
         """Return a free subnet, or None if there is none.
 
-        One of a failed node is taken only if there is no other.
+        A planned one is taken only if no other is free, and one of a failed node last of all.
         """
         used = {*own, *known.taken}
-        for unfit in (used | known.reserved, used):
+        exclusions = [used | known.reserved, used]
+        if known.planned:
+            exclusions.insert(0, used | known.reserved | known.planned)
+        for unfit in exclusions:
             for number in self._numbers(rng):
                 subnet = self._subnet(number)
                 if subnet not in unfit:

@@ -112,7 +112,7 @@ class GossipNode(NodeNetwork):
             known=self._known_subnets,
             announce=self._announce,
             renew_pods=machine.renew_pods,
-            reserved=(lambda: reserved_subnets(config.root, plan)) if self._is_separate else None,
+            reserved=(lambda: reserved_subnets(config.root)) if self._is_separate else None,
         )
         others = dict(initial.records)
         planned = others.pop(config.name)

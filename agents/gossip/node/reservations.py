@@ -15,8 +15,6 @@ from podwire.emulator.net.addr import Prefix
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.gossip.core.subnets import SubnetPlan
-
 SUBNET_FILE: Final = "var/lib/gossip/subnet"
 
 
@@ -28,8 +26,7 @@ def read_subnets(path: Path) -> list[Prefix]:
         return []
 
 
-def reserved_subnets(own_root: Path, plan: SubnetPlan) -> frozenset[Prefix]:
-    """Return the subnets that other nodes have stored, or will take at their first start."""
+def reserved_subnets(own_root: Path) -> frozenset[Prefix]:
+    """Return the subnets that other nodes have stored."""
     paths = set(own_root.parent.glob(f"*/{SUBNET_FILE}")) - {own_root / SUBNET_FILE}
-    stored = (subnet for path in paths for subnet in read_subnets(path))
-    return frozenset((*stored, *plan.firsts_of_others()))
+    return frozenset(subnet for path in paths for subnet in read_subnets(path))

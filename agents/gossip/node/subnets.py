@@ -106,8 +106,10 @@ class OwnSubnets:
         if self._reserved is None:
             return self._plan.choose(self.current, known, self._rng)
         reserved = known.reserved | self._reserved()
+        planned = self._plan.firsts_of_others()
         for _ in range(MAX_CLAIMS):
-            subnet = self._plan.choose(self.current, Known(known.taken, reserved), self._rng)
+            others = Known(known.taken, reserved, planned)
+            subnet = self._plan.choose(self.current, others, self._rng)
             if subnet is None or subnet in reserved:
                 break
             self._store((*self.current, subnet))
