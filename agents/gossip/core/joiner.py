@@ -62,6 +62,8 @@ class Joiner:
         self._join = join
         # One for each seed at most.
         self._attempts: dict[Seed, _Attempt] = {}
+        # The members that are seeds, or have been.
+        self._seeded: set[str] = set()
         self._look_up_at = now
         self._has_started = False
         self._busy_until = -math.inf
@@ -103,6 +105,7 @@ class Joiner:
         if now < self.get_timer():
             return
         self._update_attempts(now)
+        self._release_former_seeds()
         for seed, attempt in self._attempts.items():
             if attempt.has_responded:
                 if self._busy_until <= now:
@@ -124,6 +127,13 @@ class Joiner:
             for seed in self._seeds.by_name.values()
             if self._is_missing(seed) and not self._table.is_leaving
         }
+
+    def _release_former_seeds(self) -> None:
+        """Stop expecting a failed node that was deleted, or whose address another one has taken."""
+        seeds = self._seeds.by_name.keys()
+        self._seeded = (self._seeded | seeds) & set(self._table.names())
+        for name in sorted(self._seeded - seeds):
+            self._table.mark_left(name)
 
     def _is_missing(self, seed: Seed) -> bool:
         """``Seeker`` retries a member that has failed, and one that has left returns by itself."""

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.messages import Message
+    from podwire.agents.gossip.core.seeds import Seeds
 
 ALIVE, SUSPECT, DEAD, LEFT = MemberState
 LAN = GossipSettings()
@@ -101,6 +102,7 @@ class Members:
         own: MemberRecord | None = None,
         expected: Iterable[MemberRecord] = (),
         settings: GossipSettings = LAN,
+        seeds: Seeds | None = None,
     ) -> None:
         self.events: deque[Any] = deque()
         self.health = Health()
@@ -113,6 +115,7 @@ class Members:
             events=self.events,
             now=0.0,
             expected=list(expected),
+            seeds=seeds,
         )
         for member in known:
             self.learn(member)
