@@ -18,6 +18,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.notices import Notices, format_time
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cluster.state.log_file import LogFile
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
@@ -32,9 +33,17 @@ if TYPE_CHECKING:
 _LASTING: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EACCES})
 # An HTTP parser quotes invalid input in its error; the log has only the beginning.
 MAX_HTTP_ERROR_CHARS: Final = 120
-LOG_FORMAT: Final = logging.Formatter(
-    "%(asctime)s.%(msecs)03d %(levelname).1s %(name)s: %(message)s", "%H:%M:%S"
-)
+_LINE_FORMAT: Final = "%(asctime)s.%(msecs)03d %(levelname).1s %(name)s: %(message)s"
+_TIME_FORMAT: Final = "%H:%M:%S"
+LOG_FORMAT: Final = logging.Formatter(_LINE_FORMAT, _TIME_FORMAT)
+
+
+class _TerminalFormat(logging.Formatter):
+    """Keeps the text of peers from controlling the terminal; only an error has several lines."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802
+        keep = "\t\n" if record.levelno >= logging.ERROR else "\t"
+        return printable(super().formatMessage(record), keep=keep)
 
 
 def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
@@ -43,7 +52,7 @@ def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
     Returns the component's logger.
     """
     handler = logging.StreamHandler(sys.stderr) if path is None else LogFile(path)
-    handler.setFormatter(LOG_FORMAT)
+    handler.setFormatter(LOG_FORMAT if path else _TerminalFormat(_LINE_FORMAT, _TIME_FORMAT))
     handler.addFilter(_shorten_http_errors)
     root = logging.getLogger()
     root.handlers[:] = [handler]
