@@ -3,9 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.etcd.core.mvcc import KeyValue
+
+    # Takes a durable change and the TTL of its lease, or 0.  Returns an event's kind and text.
+    DescribeChange = Callable[[KeyValue, int], tuple[str, str] | None]
 
 # The version that clients see; the API server requests watch progress only from >= 3.5.13.
 SERVER_VERSION = "3.5.21"
@@ -87,6 +95,8 @@ class EtcdConfig:
     client_cert_auth: bool = False
     # etcd --auto-tls: without cert_file, create a self-signed certificate in the data directory.
     auto_tls: bool = False
+    # Selects and describes the changes of keys that are logged.
+    describe_change: DescribeChange | None = None
 
     @property
     def max_message_bytes(self) -> int:

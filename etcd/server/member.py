@@ -31,7 +31,8 @@ from podwire.etcd.server.storage import NoSpaceError, Storage
 if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.core.lease import Lease
-    from podwire.etcd.server.config import EtcdConfig
+    from podwire.etcd.core.mvcc import Changes
+    from podwire.etcd.server.config import DescribeChange, EtcdConfig
     from podwire.etcd.server.v2 import V2Keys
 
 # Length of a slice of long work, per iteration of the event loop.
@@ -129,6 +130,8 @@ class Member:
         self._snapshot_index = self.engine.raft_index
         self._snapshot_store_bytes = self.engine.store.size
         self.stopped = False
+        # The keys that expired since the last flush, whose lease has a line in the log already.
+        self._expired_keys: set[bytes] = set()
         # The v2 API, if it is enabled.
         self.v2: V2Keys | None = None
         if config.enable_v2:
@@ -218,6 +221,9 @@ class Member:
             self._after_append(self.storage)
         for revision, changes in self.engine.take_commits():
             self.hub.notify(revision, changes)
+            if self.config.describe_change is not None:
+                self._log_changes(changes, self.config.describe_change)
+        self._expired_keys.clear()
         if self.engine.store.compacting:
             self.begin_work(self._compaction)
         if records:
@@ -232,6 +238,13 @@ class Member:
             to_flush[caller] = None
         for caller in to_flush:
             caller.flush()
+
+    def _log_changes(self, changes: Changes, describe: DescribeChange) -> None:
+        for change in changes:
+            if change.version or change.key not in self._expired_keys:
+                lease = self.engine.leases.get(change.lease)
+                if event := describe(change, 0 if lease is None else lease.ttl_s):
+                    self.env.log_event(*event)
 
     def reclaim_space(self) -> None:
         """A compaction has ended: free the memory of the history, and the log that has it."""
@@ -350,6 +363,7 @@ class Member:
                 for lease in self.engine.expire(now=now):
                     if lease.keys:
                         self.env.log_event("lease expired", _describe(lease))
+                        self._expired_keys.update(lease.keys)
                 self.schedule_flush()
                 await asyncio.sleep(EXPIRY_INTERVAL_S)
 

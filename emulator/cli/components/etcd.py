@@ -95,6 +95,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _serve(options: Options, is_open: bool, command_line: list[str], env: RoleEnv) -> Any:
+    from podwire.emulator.cli.components.etcd_events import describe_change
     from podwire.emulator.cli.components.fault_switch import FaultSwitch
     from podwire.emulator.cluster.state.switches import etcd_switch, remove_stale_etcd_switches
     from podwire.etcd.server.daemon import run_etcd
@@ -115,7 +116,8 @@ async def _serve(options: Options, is_open: bool, command_line: list[str], env: 
 
     guarded = env.guarded_as(is_open=is_open, option="podwire etcd --open")
     with switch:
-        await run_etcd(options.config, dataclasses.replace(guarded, on_ready=ready))
+        described = dataclasses.replace(options.config, describe_change=describe_change)
+        await run_etcd(described, dataclasses.replace(guarded, on_ready=ready))
 
 
 def _direct_log(options: Options) -> None:
