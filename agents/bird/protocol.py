@@ -1,17 +1,19 @@
-"""Describes a BGP speaker's messages and sessions for the map's view of the protocol."""
+"""Describes a BGP speaker's messages and sessions for the map and the node's terminal."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.messages.message import Notification
+from podwire.agents.bird.core.messages.message import NOTIFICATION
+from podwire.agents.bird.core.messages.summary import summarize
 from podwire.agents.pod_network.protocol import Belief, ProtocolReport, belief_of
-from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.addr import ip_version, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from podwire.agents.bird.core.net import Afi
     from podwire.agents.bird.wire_speaker import WireSpeaker
 
 _LABELS: Final = dict(
@@ -32,12 +34,24 @@ class BgpWatcher:
         self, peer: str, connection: int, kind: int, body: bytes, *, received: bool, now: float
     ) -> None:
         """See ``MessageTap``; a protocol that was removed still sends its NOTIFICATION."""
+        if kind == NOTIFICATION and self._report.is_log:
+            return  # bird logs each error, and the reason why a session is down
+        with_path_ids: tuple[Afi, ...] = ()
+        transport = ""
         if self._bird.speaker and (protocol := self._bird.speaker.peers.get(peer)):
-            peer = self._bird.short_name(protocol.config.neighbor)
-        label, tone = _LABELS[kind], ""
-        text = "" if label == "KEEPALIVE" else f"{self._report.node} sends {label} to {peer}"
-        if label == "NOTIFICATION":
-            text, tone = f"{text}: {Notification.parse(body).text}", "bad"
+            neighbor = protocol.config.neighbor
+            peer = self._bird.short_name(neighbor)
+            transport = " over IPv6" if ip_version(neighbor) == 6 else ""
+            if protocol.session is not None and (agreed := protocol.session.negotiated):
+                with_path_ids = agreed.add_path_rx if received else agreed.add_path_tx
+        label, text = _LABELS[kind], ""
+        contents = summarize(kind, body, with_path_ids)
+        # A KEEPALIVE is routine, and so is the empty UPDATE that follows a session's first routes.
+        if contents or label == "ROUTE-REFRESH":
+            action = f"receives {label} from" if received else f"sends {label} to"
+            text = f"{self._report.node} {action} {peer}{transport}"
+            text += f": {contents}" if contents else ""
+        tone = "bad" if kind == NOTIFICATION else ""
         self._report.message("received" if received else "sent", peer, label, text, tone)
 
     def _beliefs(self, source: str) -> Iterator[tuple[str, Belief]]:

@@ -147,6 +147,8 @@ class NodeConfig:
     balancer_pool6: Prefix | None = None
     # The IP versions of pods and Services, primary first; the machine always has IPv4.
     families: tuple[int, ...] = (4,)
+    # What a separately started node prints: "protocol", and the values of ``--show``.
+    shows: frozenset[str] = frozenset()
     # Set only for a separately started node, for which the host addresses of the others in
     # ``nodes`` and ``machines`` mean nothing.  Each call reads the cluster's directory, and returns
     # the other nodes that have ever started, at their last host addresses, the latest start last.

@@ -45,6 +45,10 @@ class Node:
         self.platform = platform
         self.kernel = boot(config, env, platform.mtu)
         self.uplink = Uplink(config, env, platform, self.kernel)
+        if "packets" in config.shows:
+            from podwire.agents.node.terminal.packet_log import PacketLog
+
+            PacketLog(config, env, self.uplink).tap_sockets()
         has_script = os.path.exists(config.root / BOOT_SCRIPT.lstrip("/"))
         self._boot_script = BootScript(env, self.shell) if has_script else None
         services_env = env if self._boot_script is None else self._boot_script.env

@@ -192,6 +192,12 @@ class Services:
     async def _run_daemons(self, pods: NodeNetwork, run_network: RunNetwork) -> None:
         config, uplink = self.config, self.uplink
         async with asyncio.TaskGroup() as group:
+            if "protocol" in config.shows:
+                from podwire.agents.node.terminal.protocol_log import log_protocol
+
+                # Tasks start in order, so it sees the first message.
+                printing = log_protocol(config, self._env.log, pods, self.units)
+                group.create_task(printing, name="node.protocol-log")
             if config.system_pods and config.runs_kubernetes:
                 group.create_task(self._use_system_pods(pods), name="node.system-pods")
             group.create_task(uplink.run(), name="node.uplink")

@@ -1,4 +1,7 @@
-"""Turns a daemon's messages and beliefs into events, for one viewer of the protocol."""
+"""Turns a daemon's messages and beliefs into events, for one viewer of the protocol.
+
+A viewer is the map, or the terminal of a separately started node (``agents/node/terminal``).
+"""
 
 from __future__ import annotations
 
@@ -38,6 +41,19 @@ class Belief(NamedTuple):
     relays: tuple[str, ...] = ()
 
 
+class Fact(NamedTuple):
+    """Something that a node does for a while; its terminal prints when that begins and ends."""
+
+    text: str
+    ending: str = ""
+
+
+def relay_fact(one: str, other: str) -> Fact:
+    """Describe that this node is on the path between two others."""
+    text = f"relays packets between {one} and {other}"
+    return Fact(text, f"no longer {text}")
+
+
 def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
     """Describe a session; it is in doubt after half of its timer without a message."""
     state, label, left_s = session["state"], session["timer"], session["expires_in_s"]
@@ -54,11 +70,16 @@ def belief_of(node: str, peer: str, session: Session, now: float) -> Belief:
 class ProtocolReport:
     """Collects events; ``NodeNetwork.watch_protocol`` sets ``beliefs`` and reports messages."""
 
+    # True for a terminal.  It shows only one node, so it has room for more than the map draws.
+    is_log = False
+
     def __init__(self, node: str, now: float, ignored: Collection[str]) -> None:
         """``now`` is the viewer's Unix time.  ``ignored`` peers are not on the page."""
         self.node, self.ignored = node, ignored
         # Returns the current beliefs by peer; its argument is the sender of the last message.
         self.beliefs: Callable[[str], Iterable[tuple[str, Belief]]] = lambda source: ()
+        # Returns what no single message shows; only a terminal reads it, twice a second.
+        self.facts: Callable[[], Iterable[Fact]] | None = None
         # Removes the daemon's hooks when the viewer leaves.
         self.cleanup = contextlib.ExitStack()
         self._loop = asyncio.get_running_loop()
@@ -98,7 +119,8 @@ class ProtocolReport:
     def message(self, kind: str, peer: str, label: str, text: str = "", tone: str = "") -> None:
         """Report a message as "sent", or as "received" before it is handled; or add a "note".
 
-        A message without a text is routine, and so is one that repeats a recent text.
+        A message without a text is routine.  For the map, so is one that repeats a recent text,
+        and a received one, which its sender has described.
         """
         if kind == "received":
             self.learn_from(peer)

@@ -452,10 +452,14 @@ class CalicoNode(NodeNetwork):
         self._dataplanes[dataplane.version] = dataplane
 
     def watch_protocol(self, report: ProtocolReport) -> None:
-        """Report the sessions of the cluster's lowest IP version."""
+        """Report the sessions of the lowest IP version; to a terminal, all and the blocks."""
         from podwire.agents.bird.protocol import BgpWatcher
+        from podwire.agents.calico.node.protocol import watch_blocks
 
-        BgpWatcher(report, self._birds[min(self._config.families)])
+        for version in self._families if report.is_log else self._families[:1]:
+            BgpWatcher(report, self._birds[version])
+        if report.is_log:
+            watch_blocks(report, self._mirror, self._config.kubernetes_name, self._families)
 
     def wants(self) -> Sequence[Wants]:
         """Those of felix and bird."""

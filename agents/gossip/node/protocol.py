@@ -1,30 +1,31 @@
-"""Describes a member's messages and beliefs for the map's view of the protocol."""
+"""Describes a member's messages and beliefs for the map and the node's terminal."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.gossip.core.links.report import LinkProblem, parse_report
+from podwire.agents.gossip.core import narration
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.messages import Ack, Alive, IndirectPing, Nack, Ping
 from podwire.agents.gossip.core.prober import MAX_RELAYED, PROBE_SEQUENCES
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState, PushPull
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.node.reports import STATES
-from podwire.agents.pod_network.protocol import Belief, ProtocolReport
-from podwire.emulator.base.text.phrases import listed
+from podwire.agents.pod_network.protocol import Belief, Fact, ProtocolReport, relay_fact
+from podwire.emulator.base.text.phrases import counted, listed
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
 
     from podwire.agents.gossip.core.membership import Membership
 
 # Link tests come in bursts of hundreds, so only one in this many is reported.  Both ends choose it
 # by its sequence number.  A prime does not keep choosing the same link of a periodic retest.
 LINK_TEST_SAMPLING: Final = 11
-# An advertisement names this many peers for each problem, and counts the others.
-MAX_NAMED_PEERS: Final = 3
+# A member list is the reply to a request to join if it arrives within this time.
+JOIN_REPLY_S: Final = 10.0
 
 _LABELS: Final = {
     Ping: "ping",
@@ -34,23 +35,6 @@ _LABELS: Final = {
     PushPull: "sync",
 }
 _TONES: Final = {MemberState.ALIVE: "good", MemberState.SUSPECT: "warn"}
-# What a node advertises about one peer, and about several.
-_PROBLEMS: Final = {
-    LinkProblem.DOWN: ("its link to {} is down", "its links to {} are down"),
-    LinkProblem.LOSSY: ("its link to {} is lossy", "its links to {} are lossy"),
-    LinkProblem.NO_TUNNEL: ("its tunnel to {} is down", "its tunnels to {} are down"),
-    LinkProblem.NO_FORWARDING: ("{} does not relay packets", "{} do not relay packets"),
-}
-
-
-def describe_problems(peers_by_problem: Mapping[LinkProblem, Sequence[str]]) -> str:
-    """Return a clause such as "its link to node-4 is down"; "" if there are no problems."""
-    clauses = []
-    for problem, peers in peers_by_problem.items():
-        singular, plural = _PROBLEMS[problem]
-        template = singular if len(peers) == 1 else plural
-        clauses.append(template.format(listed(peers, MAX_NAMED_PEERS)))
-    return ", and ".join(clauses)
 
 
 def _link_test_seq(message: object) -> int | None:
@@ -58,6 +42,43 @@ def _link_test_seq(message: object) -> int | None:
     if isinstance(message, Ping | Ack) and message.seq >= PROBE_SEQUENCES:
         return message.seq
     return None
+
+
+class _TableWatcher:
+    """Reports the member table's changes to a terminal, except the states that the daemon logs."""
+
+    def __init__(self, report: ProtocolReport, member: Callable[[], Membership]) -> None:
+        self._report, self._member = report, member
+        self._records: list[MemberRecord] = []
+        # None after a change of the records.
+        self._relays: list[Fact] | None = None
+        report.facts = self._facts
+
+    def compare(self) -> None:
+        """Report the refutations and advertisements since the last call."""
+        records = list(self._member().members())
+        if records == self._records:
+            return
+        known = {record.name: record for record in self._records}
+        self._records, self._relays = records, None
+        for record in records:
+            if record != (old := known.get(record.name)):
+                self._report_update(old, record)
+
+    def _report_update(self, old: MemberRecord | None, new: MemberRecord) -> None:
+        node = self._report.node
+        subject = node if new.name == node else f"{node} learns that {new.name}"
+        if narration.is_refutation(old, new):
+            text = f"{subject} refutes the suspicion (incarnation {new.incarnation})"
+            self._report.message("note", new.name, "refuted", text)
+        for predicate in narration.advertisements(old, new, self._records):
+            self._report.message("note", new.name, "update", f"{subject} {predicate}")
+
+    def _facts(self) -> list[Fact]:
+        if self._relays is None:
+            pairs = narration.relayed_pairs(self._member().own.ip, self._records)
+            self._relays = [relay_fact(*pair) for pair in pairs]
+        return self._relays
 
 
 class GossipWatcher:
@@ -72,8 +93,13 @@ class GossipWatcher:
         self._beliefs: dict[str, tuple[MemberRecord, Belief]] = {}
         # The last incarnation with which this node had advertised a problem.
         self._had_problems_at: int | None = None
+        # Until when this node expects the reply to a request to join, by the member's address.
+        self._joins: dict[int, float] = {}
+        self._table = _TableWatcher(report, member) if report.is_log else None
 
     def __call__(self, kind: str, ip: int, messages: Sequence[object]) -> None:
+        if self._table is not None:
+            self._table.compare()
         if not messages:
             self._report.compare()
         elif (seq := _link_test_seq(messages[0])) is None:
@@ -89,6 +115,8 @@ class GossipWatcher:
             case "fallback", _:
                 text, tone = f"{node} reaches {peer} with a fallback ping over TCP", "good"
                 kind, peer = "note", ""
+            case _, PushPull() as members:
+                text = self._describe_join(kind, ip, peer, members)
             case _, IndirectPing(seq=seq) if seq >= PROBE_SEQUENCES:
                 pass  # the routine test of a relay to a node of an earlier release
             case "sent", IndirectPing(seq=seq, node=target):
@@ -105,6 +133,20 @@ class GossipWatcher:
             case "sent", Nack(seq) if target := self._relayed.pop((peer, seq), ""):
                 text, tone = f"{node} reports to {peer} that it got no ack from {target}", "bad"
         self._report.message(kind, peer, _LABELS.get(type(message), "gossip"), text, tone)
+
+    def _describe_join(self, kind: str, ip: int, peer: str, message: PushPull) -> str:
+        """Describe a member list that is part of a join; a request without a reply is routine."""
+        now = asyncio.get_running_loop().time()
+        self._joins = {address: until for address, until in self._joins.items() if now < until}
+        if kind == "sent":
+            if message.join:
+                self._joins[ip] = now + JOIN_REPLY_S
+        elif message.join:
+            return f"{self._node} receives a request to join from {peer}"
+        elif self._joins.pop(ip, None) is not None:
+            members = counted(len(message.members), "member")
+            return f"{self._node} joins through {peer}, which knows {members}"
+        return ""
 
     def _name_at(self, ip: int, messages: Sequence[object]) -> str:
         """Name the member at an address; a new one is named only in its own messages."""
@@ -137,7 +179,7 @@ class GossipWatcher:
         node, name, state = self._node, record.name, STATES[record.state]
         verb = "has" if record.state in GONE else "is"
         update = status = f"{name} {verb} {state} (incarnation {record.incarnation})"
-        if count := len(_problems_of(record)):
+        if record.state is MemberState.ALIVE and (count := len(narration.problems_of(record))):
             links = "1 faulty link" if count == 1 else f"{count} faulty links"
             update = f"{name} has {links} (incarnation {record.incarnation})"
         belief = Belief(state, _TONES.get(record.state, "bad"), "", update)
@@ -162,31 +204,17 @@ class GossipWatcher:
     def _own_belief(self, record: MemberRecord, belief: Belief, status: str) -> Belief:
         """Describe why this node has sent its newest update."""
         node = self._node
-        problems = self._advertised_problems(record)
+        is_alive = record.state is MemberState.ALIVE
+        problems = narration.describe_problems(record, self._member().members()) if is_alive else ""
         if problems:
             self._had_problems_at = record.incarnation
         if record.incarnation == self._member().refuted_with:
             text = f"{node} hears that it is presumed down, and refutes that: {status}"
             return belief._replace(state="refuted", text=text)
         if problems:
-            text = f"{node} advertises that {describe_problems(problems)}"
+            text = f"{node} advertises that {problems}"
             return belief._replace(state="link update", tone="warn", text=text)
         if self._had_problems_at == record.incarnation - 1:
             text = f"{node} advertises that all its links work again"
             return belief._replace(state="link update", text=text)
         return belief._replace(text=f"{node} announces: {status}")
-
-    def _advertised_problems(self, record: MemberRecord) -> dict[LinkProblem, list[str]]:
-        """Return the names of the peers with each problem in a live member's report."""
-        found: dict[LinkProblem, list[str]] = {}
-        if problems := _problems_of(record):
-            names = {each.ip: each.name for each in self._member().members()}
-            for address, problem in problems.items():
-                found.setdefault(problem, []).append(names.get(address) or format_ip(address))
-        return found
-
-
-def _problems_of(record: MemberRecord) -> dict[int, LinkProblem]:
-    """Return the problems that a live member advertises, by the address of the peer."""
-    report = parse_report(record.meta) if record.state is MemberState.ALIVE else None
-    return report.problems() if report else {}

@@ -441,6 +441,7 @@ class WeaveNode(NodeNetwork):
 
     def watch_protocol(self, report: ProtocolReport) -> None:
         """See ``NodeNetwork``."""
+        from podwire.agents.weave.node.facts import RouterFacts
         from podwire.agents.weave.node.sessions import belief, mesh_session, report_message
 
         def beliefs(source: str) -> Iterator[tuple[str, Belief]]:
@@ -453,6 +454,7 @@ class WeaveNode(NodeNetwork):
 
         report.listen(self._watchers, functools.partial(report_message, report))
         report.beliefs = beliefs
+        report.facts = RouterFacts(lambda: self._mesh, self.pod_subnets)
 
     def wants(self) -> Sequence[Wants]:
         """The bridge and its ports, and the connections to the nodes that have not left."""

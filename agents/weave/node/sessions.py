@@ -1,10 +1,12 @@
-"""A router's connections to the other nodes, as sessions and for the map's protocol view."""
+"""A router's connections to the other nodes, as sessions and for the viewers of its protocol."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from podwire.agents.pod_network.protocol import Belief, ProtocolReport, belief_of
+from podwire.agents.weave.core.ipam.allocator import CHANNEL as IPAM
+from podwire.agents.weave.core.ipam.messages import UnicastKind
 from podwire.agents.weave.core.mesh.messages import Gossip, Tag
 from podwire.agents.weave.core.mesh.sleeve import SILENCE_S
 from podwire.agents.weave.core.mesh.topology_channel import NAME as TOPOLOGY
@@ -46,9 +48,15 @@ def mesh_session(
 def report_message(report: ProtocolReport, kind: str, peer: str, message: bytes) -> None:
     """Report a message with its tag; this is one of ``Mesh.watchers``."""
     tag, label = message[0], "heartbeat" if message[0] == Tag.HEARTBEAT else "ack"
+    text = ""
     if tag in (Tag.GOSSIP, Tag.UNICAST, Tag.BROADCAST):
-        label = TOPOLOGY if Gossip.parse(tag, message[1:]).channel == TOPOLOGY else "IPAM"
-    report.message(kind, peer, label)
+        gossip = Gossip.parse(tag, message[1:])
+        label = TOPOLOGY if gossip.channel == TOPOLOGY else "IPAM"
+        is_request = gossip.payload.startswith(bytes((UnicastKind.SPACE_REQUEST,)))
+        if tag == Tag.UNICAST and gossip.channel == IPAM and is_request:
+            verb, direction = ("sends", "to") if kind == "sent" else ("receives", "from")
+            text = f"{report.node} {verb} a request for pod addresses {direction} {peer}"
+    report.message(kind, peer, label, text)
 
 
 def belief(mesh: Mesh, name: int, session: Session, now: float) -> Belief:

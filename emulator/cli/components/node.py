@@ -19,6 +19,7 @@ from podwire.emulator.cli.components.foreground import (
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name, until_moved
 from podwire.emulator.cli.components.recorder import wait_for_network
+from podwire.emulator.cli.components.show_option import add_show_option, shown_details
 from podwire.emulator.cluster.spec.node_addresses import NodeRequest, check_given_ip
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.state.node_registry import NodeRegistry
@@ -56,6 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SECONDS",
         help="seconds to wait for the control plane's credentials (default: 60)",
     )
+    add_show_option(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -63,6 +65,7 @@ def run(args: argparse.Namespace) -> int:
         check_node_name(args.name, "--name")
     if not args.wait >= 0:
         raise UsageError(f"--wait must be a non-negative number of seconds, got {args.wait:g}")
+    args.show = shown_details(args.show, os.environ)
     wait_for_network(args.command_line)
     adoption = Adoption(args)
     plan = adoption.plan
@@ -135,7 +138,7 @@ async def _serve(
     certificate = kubelet_certificate(plan, node, env.log)
     env = env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open")
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(separate.run(node, certificate, env), name="node")
+        running = group.create_task(separate.run(node, certificate, args.show, env), name="node")
         watches = [group.create_task(adoption.until_outdated(), name="node.settings")]
         if args.underlay is None and request.host is not None:
             moved = until_moved(request.host, plan.api_host)

@@ -65,8 +65,10 @@ class SeparateNode:
         _log_changes(node, known, log)
         return node
 
-    async def run(self, node: NodePlan, certificate: CertificateFiles, env: RoleEnv) -> None:
-        """Run the registered node until cancelled."""
+    async def run(
+        self, node: NodePlan, certificate: CertificateFiles, shows: frozenset[str], env: RoleEnv
+    ) -> None:
+        """Run the registered node until cancelled; ``shows`` are the values of ``--show``."""
         # For pod networks that read only ``config.nodes``.
         hosts = {name: each.host for name, each in self._registry.latest().items()}
         nodes = {
@@ -79,6 +81,7 @@ class SeparateNode:
             kubelet_cert=certificate.cert,
             kubelet_key=certificate.key,
             has_local_peers=False,
+            shows=shows | {"protocol"},
             find_nodes=functools.partial(self.find, kubelets=True),
             find_machines=functools.partial(self.find, kubelets=False),
         )

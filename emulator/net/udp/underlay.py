@@ -102,6 +102,8 @@ class UnderlayDriver(PeerTable):
         self._by_port: dict[int, UnderlaySocket] = {}
         self._sockets: list[UnderlaySocket] = []
         self._idle_at = 0.0
+        # An observer of the datagrams replaces it before ``start``.
+        self.create_socket: Callable[..., UnderlaySocket] = UnderlaySocket
 
     async def start(self) -> None:
         """Bind the sockets and start running the kernel; OSError if a port is taken."""
@@ -125,7 +127,7 @@ class UnderlayDriver(PeerTable):
         self._driver.start()
 
     def _open(self, port: int, *, is_held: bool = False) -> UnderlaySocket:
-        sock = UnderlaySocket((self._host, port), offload=self._offload, shares_port=is_held)
+        sock = self.create_socket((self._host, port), offload=self._offload, shares_port=is_held)
         self._sockets.append(sock)
         return sock
 
