@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.components.show_option import add_show_option, shown_details
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
 from podwire.emulator.cluster.spec.names import check_cluster_name
@@ -66,6 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="with --tmux: leave the session in the background, and print how to attach to it",
     )
+    add_show_option(parser, "with --tmux: let the nodes ")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -73,6 +75,8 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError("--keep does not apply to --tmux: the cluster ends with the session")
     if not args.tmux and (args.detach or args.nodes is not None):
         raise UsageError("--nodes and --detach apply only with --tmux")
+    if not args.tmux and args.show is not None:
+        raise UsageError("--show applies only with --tmux")
     if args.tmux and args.racks is not None:
         raise UsageError("--racks does not apply to --tmux")
     if args.racks not in (None, 2, 3, 4):
@@ -87,7 +91,8 @@ def run(args: argparse.Namespace) -> int:
         from podwire.emulator.cli.lifecycle.demo_panes import run_session
 
         nodes = 3 if args.nodes is None else args.nodes
-        return run_session(args.name, args.network, nodes, detach=args.detach)
+        shows = shown_details(args.show, os.environ)
+        return run_session(args.name, args.network, nodes, shows, detach=args.detach)
     with tempfile.TemporaryDirectory(prefix="podwire-demo-") as scratch:
         network = networks.find(args.network)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)

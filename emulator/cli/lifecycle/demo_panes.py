@@ -1,5 +1,8 @@
 """podwire demo --tmux: runs each component of a cluster in a tmux pane, next to a shell.
 
+Above the shell is a grid of two columns.  Its first cell has etcd and the control plane, and each
+other cell a node.  They show abridged logs (``demo_pane_filter.py``); window 1 has complete ones.
+
 The session has a private tmux server, which reads no configuration file and shares nothing with the
 user's sessions.  Run as a program, this module waits until that server exits, and then cleans up.
 """
@@ -22,7 +25,9 @@ from urllib.parse import urlsplit
 from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.components import show_option
 from podwire.emulator.cli.env import client_environment
+from podwire.emulator.cli.lifecycle import demo_pane_filter
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -33,6 +38,8 @@ from podwire.emulator.cluster.state.start_records import remove_unused_etcd_reco
 from podwire.emulator.cluster.state.switches import ask, etcd_switch
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
@@ -41,17 +48,28 @@ MAX_NODES: Final = 6
 START_TIMEOUT_S: Final = 90.0
 END_TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.1
-# Columns and lines until a terminal attaches.
-SIZE: Final = ("-x", "200", "-y", "60")
+# After a failed start, the rows of each pane that hold a wrapped error and the prompt.
+LAST_ROWS: Final = 5
+# Columns and lines of a session that starts without a terminal.
+DEFAULT_SIZE: Final = os.terminal_size((160, 45))
+# tmux cannot create all panes in a smaller window.  It shrinks them when a terminal attaches.
+MIN_SIZE: Final = os.terminal_size((80, 36))
+# The shell's share of the window's height.  It has the full width, for the lines of a trace.
+SHELL_HEIGHT: Final = 0.3
 # Files in the session's temporary directory; the second appears when a component exits.
 SOCKET: Final = "tmux"
 EXITED: Final = "exited"
 
 # The panes' scripts are constants: names and paths reach them only as arguments.
 _COMPONENT: Final = """
-exited=$1; shift; trap : INT
-while "$@"; : >"$exited"; echo 'Press Enter to start it again.'; do read -r line; done
+exited=$1 filter=$2 title=$3 logs=$4; shift 4; trap : INT
+{
+  trap : INT
+  while "$@"; : >"$exited"; echo 'Press Enter to start it again.'; do read -r line; done
+} 2>&1 | { trap '' INT; exec "$1" -m "$filter" "$title" "$logs"; }
 """
+# Keys must neither end this pane nor stop its output, which would block the components.
+_LOGS: Final = "command -p stty -isig -ixon -icanon -echo; while read -r line; do :; done"
 _SHELL: Final = """
 printf '%s\\n' "$1"; trap : INT; "${SHELL:-/bin/sh}"; exec "$2" -S "$3" kill-server
 """
@@ -60,13 +78,14 @@ printf '%s\\n' "$1"; trap : INT; "${SHELL:-/bin/sh}"; exec "$2" -S "$3" kill-ser
 class Tmux:
     """The private tmux server of one session."""
 
-    def __init__(self, scratch: Path, cluster: str) -> None:
+    def __init__(self, scratch: Path, cluster: str, shows: Collection[str] = ()) -> None:
         self.command = [shutil.which("tmux") or "tmux", "-S", str(scratch / SOCKET)]
         # Inside another session, tmux would refuse to attach.
         self._environment = {
             name: value for name, value in os.environ.items() if name not in ("TMUX", "TMUX_PANE")
         }
         self._environment[CLUSTER_VARIABLE] = cluster
+        self._environment[show_option.VARIABLE] = ",".join(sorted(shows))
 
     def run(self, *arguments: str, check: bool = True) -> str:
         """Run one tmux command and return its output; raises PodwireError if it fails."""
@@ -98,7 +117,9 @@ class Tmux:
         return subprocess.call([*self.command, "attach"], env=self._environment)
 
 
-def run_session(name: str, network: str, nodes: int, *, detach: bool) -> int:
+def run_session(
+    name: str, network: str, nodes: int, shows: Collection[str], *, detach: bool
+) -> int:
     """Start the session of a cluster that does not exist yet; raises UsageError or PodwireError."""
     if not 1 <= nodes <= MAX_NODES:
         raise UsageError(f"--nodes must be between 1 and {MAX_NODES} with --tmux, got {nodes}")
@@ -110,21 +131,16 @@ def run_session(name: str, network: str, nodes: int, *, detach: bool) -> int:
     spec = load_spec(text, name=name, network=network)
     plan = make_plan(spec, cluster_directory(name), preferred_range(name))
     scratch = _make_scratch()
-    tmux, cleaner = Tmux(scratch, name), None
+    tmux, cleaner = Tmux(scratch, name, shows), None
     print(f"starting cluster {name!r} in tmux", flush=True)
     try:
         (scratch / "cluster.yaml").write_text(text)
-        components = _components(plan, scratch)
-        panes: list[str] = []
-        for title, arguments in components.items():
-            how = (
-                ["split-window"] if panes else ["new-session", "-d", "-s", name, "-n", name, *SIZE]
-            )
-            command = (sys.executable, "-m", "podwire", *arguments)
-            panes.append(tmux.add_pane(how, title, _COMPONENT, str(scratch / EXITED), *command))
-            cleaner = cleaner or _start_cleaner(plan, scratch)
-            tmux.run("select-layout", "tiled")
-        _add_shell(tmux, _wait_until_up(plan, scratch, tmux, panes))
+        size = _window_size(detach=detach)
+        logs = _open_log_window(tmux, name, size)
+        cleaner = _start_cleaner(plan, scratch)
+        panes = _add_components(tmux, plan, scratch, logs, size)
+        status = _wait_until_up(plan, scratch, tmux, [*panes.values()])
+        _add_shell(tmux, status, size)
     except BaseException:
         tmux.run("kill-server", check=False)
         if cleaner is None:
@@ -155,6 +171,48 @@ def _make_scratch() -> Path:
         raise UsageError(f"cannot create a directory in {base}: {error.strerror}") from None
 
 
+def _window_size(*, detach: bool) -> os.terminal_size:
+    """Return the window's size from the start, because wrapped lines do not follow a change."""
+    columns, lines = DEFAULT_SIZE if detach else os.get_terminal_size()
+    # tmux's status line takes one row.
+    return os.terminal_size((max(columns, MIN_SIZE.columns), max(lines, MIN_SIZE.lines) - 1))
+
+
+def _open_log_window(tmux: Tmux, name: str, size: os.terminal_size) -> str:
+    """Start the session with window 1, for the complete logs; return the path of its terminal."""
+    dimensions = ("-x", str(size.columns), "-y", str(size.lines))
+    pane = tmux.add_pane(
+        ["new-session", "-d", "-s", name, "-n", "logs", *dimensions], "logs", _LOGS
+    )
+    tmux.run("move-window", "-t", ":1")
+    return tmux.run("display-message", "-p", "-t", pane, "#{pane_tty}")
+
+
+def _add_components(
+    tmux: Tmux, plan: ClusterPlan, scratch: Path, logs: str, size: os.terminal_size
+) -> dict[str, str]:
+    """Start the components in window 0; return the IDs of their panes by title."""
+    components = _components(plan, scratch)
+    panes: dict[str, str] = {}
+
+    def add(title: str, *how: str) -> None:
+        options = (str(scratch / EXITED), demo_pane_filter.__name__, title, logs)
+        command = (sys.executable, "-m", "podwire", *components[title])
+        panes[title] = tmux.add_pane([*how], title, _COMPONENT, *options, *command)
+
+    cells = ["etcd", *(node.spec.name for node in plan.nodes)]
+    left, right = cells[::2], cells[1::2]
+    add("etcd", "new-window", "-t", ":0", "-n", plan.spec.name)
+    # A split gives the new pane the lines of all that follow it, less one for its title.
+    for row, title in enumerate(left[1:], 1):
+        lines = size.lines * (len(left) - row) // len(left) - 1
+        add(title, "split-window", "-v", "-l", str(lines))
+    for neighbor, title in zip(left, right, strict=False):
+        add(title, "split-window", "-h", "-t", panes[neighbor])
+    add("controlplane", "split-window", "-v", "-t", panes["etcd"])
+    return panes
+
+
 def _components(plan: ClusterPlan, scratch: Path) -> dict[str, list[str]]:
     """Return the arguments of ``podwire`` for each pane's title."""
     spec, url = plan.spec, plan.etcd_endpoints[0]
@@ -179,14 +237,14 @@ def _wait_until_up(plan: ClusterPlan, scratch: Path, tmux: Tmux, panes: list[str
                 return status
         time.sleep(POLL_S)
     screens = (tmux.run("capture-pane", "-p", "-J", "-t", pane).splitlines() for pane in panes)
-    last = "\n".join(line.rstrip() for lines in screens for line in lines[-2:])
+    last = "\n".join(line.rstrip() for lines in screens for line in lines[-LAST_ROWS:])
     raise PodwireError(
         f"cluster {plan.spec.name!r} did not start; if its addresses are in use, choose another "
         f"--name. The last lines of its panes:\n{last}"
     )
 
 
-def _add_shell(tmux: Tmux, status: ClusterStatus) -> None:
+def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size) -> None:
     variables = client_environment(status, os.environ)
     # Where this installation has the command ``podwire``.
     variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
@@ -199,7 +257,7 @@ def _add_shell(tmux: Tmux, status: ClusterStatus) -> None:
     tmux.run("set-option", "-g", "mouse", "on")
     tmux.run("set-option", "-g", "pane-border-status", "top")
     tmux.run("set-option", "-g", "pane-border-format", " #{@title} ")
-    how = ["split-window", "-f", "-v", "-l", "18"]
+    how = ["split-window", "-f", "-v", "-l", str(round(size.lines * SHELL_HEIGHT))]
     tmux.add_pane(how, "shell", 'exec env "$@"', *assignments, *shell)
 
 
@@ -214,7 +272,8 @@ def _suggestions(status: ClusterStatus) -> str:
         f"podwire poweroff {option} {last}",
         f"podwire heal {option}",
     )
-    return "\n  ".join(("Try these commands; 'exit' removes the cluster.", *commands))
+    keys = "Ctrl-b z zooms a pane. Ctrl-b n switches to the complete logs and back."
+    return "\n  ".join((f"{keys}\nTry these commands; 'exit' removes the cluster.", *commands))
 
 
 def _start_cleaner(plan: ClusterPlan, scratch: Path) -> subprocess.Popen[bytes]:
