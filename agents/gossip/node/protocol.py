@@ -13,7 +13,7 @@ from podwire.agents.gossip.core.streams import MemberRecord, MemberState, PushPu
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.node.reports import STATES
 from podwire.agents.pod_network.protocol import Belief, Fact, ProtocolReport, relay_fact
-from podwire.emulator.base.text.phrases import counted, listed
+from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -144,8 +144,7 @@ class GossipWatcher:
         elif message.join:
             return f"{self._node} receives a request to join from {peer}"
         elif self._joins.pop(ip, None) is not None:
-            members = counted(len(message.members), "member")
-            return f"{self._node} joins through {peer}, which knows {members}"
+            return f"{self._node} joins through {peer}"
         return ""
 
     def _name_at(self, ip: int, messages: Sequence[object]) -> str:

@@ -1,0 +1,90 @@
+"""Types the scripts of docs/terminals.md, and waits for each line of output that they show."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.harness import Podwire, wait_for
+from tests.support.paths import ROOT
+from tests.support.terminals import Terminals, block, etcd_flags, name_with_free_block
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+
+PROMPT = re.compile(r"\[([\w-]+)\]\$ (.*)")
+# flannel's subnets, the cluster's loopback range, and ephemeral ports.
+VARYING = re.compile(r"(?<=\b10\.2\.)\d+\.\d+|(?<=\b127\.)\d+|(?<=:)\d{4,5}(?= >)")
+
+
+def script(heading: str) -> list[str]:
+    page = (ROOT / "docs/terminals.md").read_text()
+    section = page.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    return "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)).splitlines()
+
+
+def terminal_of(line: str) -> str:
+    return re.split(r"[.:]", line)[0]
+
+
+class Presenter:
+    """Has a separate cluster name and etcd, where a reader uses the defaults."""
+
+    def __init__(self, terminals: Terminals) -> None:
+        self.terminals = terminals
+        self.podwire = terminals.podwire
+        self.podwire.env["PODWIRE_CLUSTER"] = self.podwire.name
+        self.etcd_url = f"http://{block()}.0.77:2379"
+        # How much each terminal had printed before the last command.
+        self.earlier: dict[str, int] = {}
+
+    def screen(self, terminal: str) -> str:
+        return self.terminals.screen(terminal).read_text()
+
+    def type(self, terminal: str, command: str) -> None:
+        self.earlier = {name: len(self.screen(name)) for name in self.terminals.running}
+        if terminal == "shell":
+            self.podwire.run(["sh", "-c", command])
+            return
+        options = ["--cluster", self.podwire.name, "--etcd-endpoints", self.etcd_url]
+        if terminal == "etcd":
+            options = etcd_flags(self.podwire.home / "etcd-data", self.etcd_url)
+        self.terminals.role(terminal, *shlex.split(command)[1:], *options)
+
+    def has_printed(self, line: str) -> bool:
+        terminal = terminal_of(line)
+        pattern = ".*".join(map(re.escape, VARYING.sub("N", line).split("…")))
+        new = VARYING.sub("N", self.screen(terminal)[self.earlier.get(terminal, 0) :])
+        return bool(re.search(rf"^\S+ I {pattern}$", new, re.MULTILINE))
+
+    def expect(self, line: str) -> None:
+        accepted = [line]
+        if " join" in line:  # either of the two nodes can send the request
+            accepted.append(re.sub(r"(?<=node-)[01]", lambda found: str(1 - int(found[0])), line))
+        try:
+            wait_for(line, lambda: any(map(self.has_printed, accepted)))
+        except BaseException as error:
+            error.add_note(self.screen(terminal_of(line)))
+            raise
+
+
+@pytest.mark.parametrize("heading", ["flannel", "Calico", "Gossip"])
+def test_the_terminals_print_what_the_script_shows(heading: str, home: Path) -> None:
+    podwire = Podwire(home, name_with_free_block("terminals"))
+    with contextlib.closing(Terminals(podwire)) as terminals:
+        presenter = Presenter(terminals)
+        for line in script(heading):
+            if typed := PROMPT.fullmatch(line):
+                presenter.type(*typed.groups())
+            else:
+                presenter.expect(line)
+        assert "/registry" not in presenter.screen("etcd")
+        without_options = presenter.screen("node-1" if heading == "Calico" else "node-0")
+        assert not re.search(r"\.(packet|probe):", without_options)
+        assert not [name for name in terminals.running if "Traceback" in presenter.screen(name)]
