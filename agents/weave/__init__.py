@@ -12,6 +12,8 @@ The layout is that of every pod network (ARCHITECTURE.md, "Pod networks"):
   ring, and ``gob/`` is the encoding of their messages.
 - ``node/`` runs a peer on sockets (``daemon.py``), programs the bridge (``dataplane.py``) and
   connects pods (``pods.py``).  ``assembly.py`` combines them with the HTTP API and the policies.
+  ``known_nodes.py`` follows the other nodes' addresses, and ``founding.py`` gets the first ring of
+  separately started nodes.
 - ``control_plane.py`` has the RBAC rules of Weave's pods.
 - ``tools/`` has the steps of ``podwire demo``.
 """

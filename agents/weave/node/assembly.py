@@ -433,11 +433,7 @@ class WeaveNode(NodeNetwork):
 
     def detours(self) -> Mapping[str, str]:
         """Nodes whose frames another peer passes on."""
-        hops = {peer: hop for peer, hop in self._mesh.routes.unicast.items() if peer != hop}
-        if not hops:
-            return {}
-        names = {peer_name(node): node.name for node in self._nodes}
-        return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
+        return self._reachability.detours(self._mesh)
 
     def watch_protocol(self, report: ProtocolReport) -> None:
         """See ``NodeNetwork``."""

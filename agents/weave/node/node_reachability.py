@@ -74,6 +74,14 @@ class NodeReachability:
         faults = (self._fault_of(mesh, node) for node in self._members(mesh, owners))
         return [*filter(None, faults), *self._rejections.current(asyncio.get_running_loop().time())]
 
+    def detours(self, mesh: Mesh) -> dict[str, str]:
+        """Return the relaying node for each node that is reached indirectly."""
+        hops = {peer: hop for peer, hop in mesh.routes.unicast.items() if peer != hop}
+        if not hops:
+            return {}
+        names = {peer_name(node): node.name for node in self._nodes}
+        return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
+
     def _members(self, mesh: Mesh, owners: Set[int]) -> Iterator[UnderlayEntry]:
         """Omit the nodes that have left: they are unreachable, and own no part of the ring."""
         for node in self._nodes:
