@@ -1,0 +1,125 @@
+"""A separately started node adopts the settings that it is not given."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import logging
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components import adoption, node
+from podwire.emulator.cli.components.adoption import Adoption
+from podwire.emulator.cli.components.cluster_options import given_settings
+from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.emulator.cluster.state.settings_file import write_settings
+from podwire.emulator.host.sockets.control import ControlServer
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+LOG = logging.getLogger("node")
+FILES = {
+    "flannel": "network: {type: flannel}\nnodes: 5",
+    "gossip": "network: gossip",
+    "plain": "nodes: 7",
+    "host-gw": "network: {type: flannel, backend: host-gw}",
+    "secret": "network: {type: weave, password: hunter2}\nnodes: 4",
+}
+
+
+@pytest.fixture(autouse=True)
+def _home(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Work in a home whose path is short enough for sockets."""
+    with tempfile.TemporaryDirectory(prefix="pw-") as home:
+        monkeypatch.setenv("PODWIRE_HOME", home)
+        monkeypatch.chdir(home)
+        Path("podwire/run").mkdir(mode=0o700, parents=True)
+        Path("podwire/kubeconfig").touch()
+        for name, text in FILES.items():
+            Path(name).write_text(text)
+        yield
+
+
+def parse(options: str) -> argparse.Namespace:
+    parser = argparse.ArgumentParser()
+    node.add_arguments(parser)
+    return parser.parse_args(options.split())
+
+
+def control_plane_ran(options: str) -> None:
+    write_settings(Path("podwire"), given_settings(parse(options))[1].adopting(DEFAULT_SETTINGS))
+
+
+@pytest.mark.parametrize(("options", "nodes"), [("", 5), ("flannel", 5), ("plain", 7)])
+async def test_the_settings_of_a_stopped_control_plane_are_adopted(options, nodes) -> None:
+    control_plane_ran("flannel --network calico --ip-family dual --etcd-endpoints http://e:1")
+    adopted = Adoption(parse(options))
+    await adopted.settle(0, LOG)
+    spec = adopted.plan.spec
+    assert (spec.network.name, spec.ip_family, len(spec.nodes)) == ("calico", "dual", nodes)
+    assert spec.etcd_endpoints == ("http://e:1",)
+
+
+def test_a_node_can_reach_the_servers_at_other_addresses() -> None:
+    control_plane_ran("--server a:1 --etcd-endpoints http://a:2 --user root:hunter2")
+    plan = Adoption(parse("--server b:1 --etcd-endpoints http://b:2")).plan
+    assert (plan.server, plan.etcd_endpoints) == ("https://b:1", ("http://b:2",))
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--network calico", "is calico, the control plane's is flannel: omit --network"),
+        ("--ip-family dual", "is dual, the control plane's is ipv4: omit --ip-family"),
+        ("gossip", "is gossip, the control plane's is flannel: start both with the same cluster"),
+    ],
+)
+async def test_a_contradiction_is_rejected_with_fitting_advice(options, message) -> None:
+    control_plane_ran("host-gw")
+    with pytest.raises(UsageError, match=message):
+        await Adoption(parse(options)).settle(0, LOG)
+
+
+async def test_a_control_plane_that_stores_no_settings_is_asked() -> None:
+    async def status(call: object) -> dict[str, str]:
+        return {"network": "calico"}
+
+    control = ControlServer({"status": status}, LOG)
+    await control.listen(str(Adoption(parse("")).plan.socket("controlplane")))
+    try:
+        await Adoption(parse("--network calico")).settle(60, LOG)
+        with pytest.raises(UsageError, match="pass --network calico"):
+            await Adoption(parse("")).settle(60, LOG)
+    finally:
+        await control.close()
+
+
+async def test_nodes_follow_a_control_plane_that_returns_with_another_network(monkeypatch) -> None:
+    monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
+    control_plane_ran("")
+    adopted, explicit = Adoption(parse("")), Adoption(parse("--network gossip"))
+    await adopted.settle(0, LOG)
+    asyncio.get_running_loop().call_later(adoption.POLL_S, control_plane_ran, "gossip")
+    await explicit.settle(60, LOG)
+    assert "other settings: gossip" in await adopted.until_outdated()
+
+
+def test_no_password_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
+    control_plane_ran("secret --user root:hunter2 --etcd-endpoints http://root:hunter2@e:1")
+    assert "hunter2" not in Path("podwire/addresses/controlplane.json").read_text()
+    assert len(Adoption(parse("")).plan.nodes) == 4
+    Path("secret").unlink()
+    with pytest.raises(UsageError, match="pass it to this node too"):
+        Adoption(parse(""))
+
+    control_plane_ran("--user root:hunter2")
+    with pytest.raises(UsageError, match="set PODWIRE_ETCD_PASSWORD"):
+        Adoption(parse(""))
+    monkeypatch.setenv("PODWIRE_ETCD_PASSWORD", "hunter2")
+    access = Adoption(parse("")).plan.spec.etcd_access
+    assert (access.user, access.password) == ("root", "hunter2")

@@ -1,0 +1,81 @@
+"""Separately started nodes register in the cluster's directory."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.components.node_objects import NodeObjects, addresses_of
+from podwire.emulator.cluster.components.separate_node import SeparateNode
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.node_addresses import NodeRequest, allocate
+from podwire.emulator.cluster.spec.plan import ClusterPlan, make_plan
+from podwire.emulator.cluster.state.issuance import write_credentials
+from podwire.emulator.cluster.state.node_registry import NodeRegistry
+from podwire.emulator.net.addr import format_ip
+from tests.support.terminals import block
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@pytest.fixture
+def plan(tmp_path: Path) -> ClusterPlan:
+    return make_plan(load_spec("ipFamily: dual"), tmp_path, 77)
+
+
+def register(plan: ClusterPlan, name: str) -> None:
+    registry = NodeRegistry(plan.directory)
+    with contextlib.closing(registry), registry.registering(name) as known:
+        registry.write(known.with_node(allocate(plan, NodeRequest(name), known)))
+
+
+def test_ten_concurrent_nodes_get_different_addresses(plan: ClusterPlan) -> None:
+    with ThreadPoolExecutor(10) as pool:
+        list(pool.map(register, [plan] * 10, "abcdefghij"))
+    stored = NodeRegistry(plan.directory).read().values()
+    assert len({value for each in stored for value in (each.ip, each.ip6, each.host)}) == 30
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"a": {}}', '{"a": {"ip": 5}}', '{"../a": {}}'])
+def test_a_damaged_file_stops_only_starting_nodes(plan: ClusterPlan, text: str) -> None:
+    register(plan, "a")
+    running = NodeRegistry(plan.directory)
+    before = running.latest()
+    (plan.directory / "addresses/nodes.json").write_text(text)
+    with pytest.raises(UsageError, match=r"nodes\.json: cannot be read .* remove it"):
+        register(plan, "b")
+    assert running.latest() == before
+
+
+@pytest.mark.parametrize(
+    ("name", "responds", "expected"),
+    [("old", True, "172.17.4.12"), ("old", False, "172.17.4.11"), ("new", True, "172.17.4.204")],
+)
+async def test_the_address_of_a_node_of_an_earlier_release_is_recovered(
+    plan: ClusterPlan, monkeypatch: pytest.MonkeyPatch, name: str, responds: bool, expected: str
+) -> None:
+    node_object = {
+        "metadata": {"annotations": {"podwire.dev/underlay": "127.9.0.12"}},
+        "status": {"addresses": [{"type": "InternalIP", "address": "172.17.4.12"}]},
+    }
+
+    async def read(objects: NodeObjects) -> None:
+        objects.nodes = {"old": addresses_of(node_object, plan)} if responds else None
+
+    monkeypatch.setattr(NodeObjects, "read", read)
+    write_credentials(plan)
+    hosts = plan.node_root("old") / "etc/hosts"
+    hosts.parent.mkdir(parents=True)
+    hosts.write_text("127.0.0.1\tlocalhost\n172.17.4.11\told\n")
+    with contextlib.closing(NodeRegistry(plan.directory)) as registry:
+        node = SeparateNode(plan, NodeRequest(name, host=f"{block()}.8.12"), registry)
+        assert format_ip((await node.register(logging.getLogger(name))).spec.ip) == expected
+        others = [each.underlay for each in node.find(kubelets=True)]
+        assert others == (["127.9.0.12"] if name == "new" else [])
+        assert node.find(kubelets=False) == ()
