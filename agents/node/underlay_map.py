@@ -77,11 +77,6 @@ class UnderlayEntry:
         """``mac``, parsed; UsageError if it is invalid."""
         return parse_mac(self.mac)
 
-    @property
-    def socket(self) -> tuple[str, int]:
-        """The host address and port that identify it as a sender."""
-        return self.underlay, self.carrier_port
-
     def value(self) -> bytes:
         # Nodes of earlier releases reject unknown fields.
         fields = {name: each for name, each in asdict(self).items() if each or name != "ip6"}
@@ -115,6 +110,11 @@ def expect(entries: Iterable[UnderlayEntry]) -> None:
         _expected[entry.value()] = entry
 
 
+def socket_of(entry: UnderlayEntry) -> tuple[str, int]:
+    """Return the host address and port that identify a machine as a sender."""
+    return entry.underlay, entry.carrier_port
+
+
 def changes(
     old: Mapping[bytes, UnderlayEntry], new: Mapping[bytes, UnderlayEntry]
 ) -> tuple[list[UnderlayEntry], list[UnderlayEntry]]:
@@ -122,8 +122,10 @@ def changes(
 
     Entries that share a socket always count as updated, because their order decides who has it.
     """
-    claims = collections.Counter(entry.socket for entry in new.values())
-    updated = [each for key, each in new.items() if old.get(key) != each or claims[each.socket] > 1]
+    claims = collections.Counter(socket_of(entry) for entry in new.values())
+    updated = [
+        each for key, each in new.items() if old.get(key) != each or claims[socket_of(each)] > 1
+    ]
     removed = [entry for key, entry in old.items() if key not in new]
     return updated, removed
 
@@ -132,13 +134,13 @@ def _without_stale(
     entries: Mapping[bytes, UnderlayEntry], planned: Collection[UnderlayEntry]
 ) -> dict[bytes, UnderlayEntry]:
     """Drop the entries that give a planned machine another socket, or its socket to another."""
-    sockets = {each.name: each.socket for each in planned}
+    sockets = {each.name: socket_of(each) for each in planned}
     owners = {socket: name for name, socket in sockets.items()}
     return {
         key: each
         for key, each in entries.items()
-        if sockets.get(each.name, each.socket) == each.socket
-        and owners.get(each.socket, each.name) == each.name
+        if sockets.get(each.name, socket_of(each)) == socket_of(each)
+        and owners.get(socket_of(each), each.name) == each.name
     }
 
 
@@ -234,7 +236,7 @@ class UnderlayMap:
                     old = self._entries.pop(key, None)
                     is_pending = updated.pop(key, None) is not None
                     if entry is not None:
-                        if is_pending or entry != old or self._is_claimed(entry.socket):
+                        if is_pending or entry != old or self._is_claimed(socket_of(entry)):
                             updated[key] = entry
                         self._entries[key] = entry
                     elif old is not None:
@@ -242,7 +244,7 @@ class UnderlayMap:
                 self._notify(list(updated.values()), removed)
 
     def _is_claimed(self, socket: tuple[str, int]) -> bool:
-        return any(each.socket == socket for each in self._entries.values())
+        return any(socket_of(each) == socket for each in self._entries.values())
 
     def _resync(self, values: Mapping[bytes, bytes]) -> None:
         read = {key: self._parse_other(value) for key, value in values.items()}

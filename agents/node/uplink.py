@@ -31,6 +31,15 @@ if TYPE_CHECKING:
 LOOKUP_INTERVAL_S: Final = 0.5
 
 
+def bind_error(error: OSError, host: str, vxlan_port: int, carrier_port: int) -> UsageError:
+    """Explain why a node cannot open its UDP ports."""
+    hint = "; is this node already running?" if linux.errno_of(error) == linux.EADDRINUSE else ""
+    return UsageError(
+        f"cannot bind UDP ports {vxlan_port} and {carrier_port} on {host}: "
+        f"{error.strerror or error}{hint}"
+    )
+
+
 class Uplink:
     """Everything on the far side of the NIC, and the sockets of the node's root namespace."""
 
@@ -113,15 +122,7 @@ class Uplink:
         try:
             await self.transport.start()
         except OSError as error:
-            hint = (
-                "; is this node already running?"
-                if linux.errno_of(error) == linux.EADDRINUSE
-                else ""
-            )
-            raise UsageError(
-                f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
-                f"{config.host}: {error.strerror or error}{hint}"
-            ) from None
+            raise bind_error(error, config.host, config.vxlan_port, config.carrier_port) from None
         await self.boundary.start(self.network)
         await self.node_ports.publish(config.published)
         if config.pod_network.discovers_nodes and config.find_nodes is None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import functools
 import re
 import socket
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.daemon import run_node
 from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node.uplink import bind_error
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.node_objects import NodeObjects
 from podwire.emulator.cluster.components.nodes import node_config, nodes_of
@@ -132,11 +132,7 @@ def _check_ports(node: NodePlan) -> None:
         with socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.bind((node.host, node.carrier_port))
     except OSError as error:
-        hint = "; is this node already running?" if error.errno == errno.EADDRINUSE else ""
-        raise UsageError(
-            f"cannot bind UDP ports {node.vxlan_port} and {node.carrier_port} on {node.host}: "
-            f"{error.strerror}{hint}"
-        ) from None
+        raise bind_error(error, node.host, node.vxlan_port, node.carrier_port) from None
 
 
 def _log_changes(node: NodePlan, known: KnownNodes, log: logging.Logger) -> None:

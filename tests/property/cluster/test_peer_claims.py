@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from podwire.agents.node.peers import Peers
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node.underlay_map import UnderlayEntry, socket_of
 from podwire.emulator.net.link import PeerTable
 
 Change = tuple[list[tuple[int, int]], list[int]]
@@ -48,7 +48,9 @@ def test_the_table_equals_one_computed_from_all_reports(
         followed |= {each.ip: each for each in current}
         for each in lost:
             assert followed.pop(each.ip) == each
-        newest = {each.socket: each for each in reports.values() if each.socket != own.socket}
+        newest = {
+            socket_of(each): each for each in reports.values() if socket_of(each) != socket_of(own)
+        }
         assert set(followed.values()) == set(newest.values())
         assert {peer.carrier: peer.ip for peer in table.peers()} == {
             socket: each.ip_number for socket, each in newest.items()
