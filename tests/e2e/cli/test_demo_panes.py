@@ -23,6 +23,23 @@ pytestmark = [
 ]
 
 
+def check_the_pane_of_a_node(podwire: Podwire, tmux: list[str]) -> None:
+    """It has short lines without the kubelet's, and survives Ctrl-C."""
+    node, logs = ":0.2", ":1"
+
+    def text(pane: str) -> str:
+        return podwire.run([*tmux, "capture-pane", "-p", "-S", "-", "-t", pane]).out
+
+    wait_for("a route in one row", lambda: re.search(r"^route added: .* onlink$", text(node), re.M))
+    assert "probe: sends KEEPALIVE to node-1" in text(node)
+    wait_for("the complete log", lambda: " I node-0.kubelet: ready" in text(logs))
+    assert "kubelet: ready" not in text(node)
+    podwire.run([*tmux, "send-keys", "-t", node, "C-c"])
+    wait_for("the node has stopped", lambda: "Press Enter" in text(node))
+    podwire.run([*tmux, "send-keys", "-t", node, "Enter"])
+    wait_for("it is ready again", lambda: text(node).count("ready: node node-0") == 2)
+
+
 def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_path: Path) -> None:
     odd = home / "a $b '#S;"
     odd.mkdir()
@@ -30,7 +47,7 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
     hide_kubectl(podwire, tmp_path, "tmux", "env")
     podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
     podwire.env["PODWIRE_CLUSTER"] = "outer"
-    options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico")
+    options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico", "--show", "probes")
     out = podwire.run(["podwire", "demo", "--name", podwire.name, *options]).out
     tmux = shlex.split(out.splitlines()[-1])[1:-1]
     try:
@@ -38,6 +55,7 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         assert titles == ["etcd", "controlplane", "node-0", "node-1", "shell"]
         status = podwire.status()
         assert (status["up"], status["network"]) == (True, "calico")
+        check_the_pane_of_a_node(podwire, tmux)
         podwire.run([*tmux, "send-keys", 'test -f "$KUBECONFIG" && echo found-$((1 + 1))', "Enter"])
         screen = [*tmux, "capture-pane", "-p", "-J"]
         wait_for("the shell has the kubeconfig", lambda: "found-2" in podwire.run(screen).out)
@@ -65,6 +83,8 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         (["--tmux"], "needs a terminal; add --detach"),
         (["--tmux", "--nodes", "7"], "between 1 and 6"),
         (["--tmux", "--keep"], "--keep does not apply"),
+        (["--show", "packets"], "--show applies only with --tmux"),
+        (["--tmux", "--show", "packet"], "unknown value 'packet'"),
         (["--detach"], "apply only with --tmux"),
     ],
 )

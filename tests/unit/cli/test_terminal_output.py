@@ -1,0 +1,99 @@
+"""The option --show, the events in etcd's terminal, and the panes of the tmux demo."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+
+import pytest
+
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components.etcd_events import describe_change
+from podwire.emulator.cli.components.show_option import shown_details
+from podwire.emulator.cli.lifecycle.demo_pane_filter import pane_rows
+from podwire.emulator.cluster.supervisor.process import set_up_log
+from podwire.emulator.host.role import RoleEnv
+from podwire.etcd.client import EtcdClient
+from podwire.etcd.server.config import EtcdConfig
+from podwire.etcd.server.daemon import EtcdServer
+
+
+@pytest.mark.parametrize(
+    ("given", "variable", "expected"),
+    [
+        (None, "", set()),
+        (None, "packets, probes", {"packets", "probes"}),
+        (["packets", "probes"], "", {"packets", "probes"}),
+        (["probes"], "typo", {"probes"}),
+        ([""], "packets", set()),
+    ],
+)
+def test_the_option_replaces_the_variable(given, variable, expected):
+    assert shown_details(given, {"PODWIRE_SHOW": variable}) == expected
+
+
+def test_a_typo_is_rejected_with_its_origin():
+    with pytest.raises(UsageError, match="--show: unknown value 'packet'"):
+        shown_details(["probes,packet"], {})
+    with pytest.raises(UsageError, match="PODWIRE_SHOW: unknown value 'all'"):
+        shown_details(None, {"PODWIRE_SHOW": "all"})
+
+
+async def test_etcd_logs_each_change_of_a_lease_or_claim_once_and_no_other_key(caplog):
+    subnet = b"/coreos.com/network/subnets/10.2.5.0-24"
+    claim = b"/calico/ipam/v2/host/node-0/ipv6/block/fd00::40-122"
+    config = EtcdConfig(listen_port=0, durability="memory", describe_change=describe_change)
+    env = RoleEnv(real_clock(), random.Random(0))
+    caplog.set_level(logging.INFO, env.log.name)
+    async with (
+        asyncio.timeout(60),
+        EtcdServer(config, env) as server,
+        EtcdClient([f"http://{server.endpoint}"], rng=env.rng) as client,
+    ):
+        await client.put(b"/registry/secrets/default" + subnet, b'{"PublicIP": "1.1.1.1"}')
+        await client.put(claim, b'{"state": "pending"}')
+        await client.put(claim, b'{"state": "confirmed"}')
+        await client.delete(claim)
+        await client.lease_grant(2, 0xAB)
+        await client.put(subnet, b'{"PublicIP": "172.17.4.201"}', lease=0xAB)
+        while await client.leases():
+            await asyncio.sleep(0.05)
+        await client.put(subnet, b'{"PublicIP": "secret"}')
+        await client.put(subnet, b"[" * 100_000)
+        await client.delete(subnet)
+        await client.put(subnet + b"&fd00:5::-64", b"\xff")
+    assert caplog.messages == [
+        "block claimed: fd00::40/122 by node-0",
+        "block claim removed: fd00::40/122 by node-0",
+        "lease taken: 10.2.5.0/24 by 172.17.4.201 for 2.0 s",
+        f"lease expired: 00000000000000ab (TTL 2 s), with {subnet.decode()}",
+        "lease taken: 10.2.5.0/24 without expiry",
+        "lease renewed: 10.2.5.0/24 without expiry",
+        "lease removed: 10.2.5.0/24",
+        "lease taken: 10.2.5.0/24 and fd00:5::/64 without expiry",
+    ]
+
+
+def test_a_peers_name_cannot_control_the_terminal(capsys, caplog, monkeypatch):
+    # Both restore what set_up_log changes.
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    set_up_log("node-0").info("member alive: %s", "\x1b[2J\nforged")
+    assert capsys.readouterr().err.endswith(" I node-0: member alive: \\x1b[2J\\nforged\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "columns", "rows"),
+    [
+        ("I a.b: ready: node a.b", 79, ["ready: node a.b"]),
+        ("I a.b.protocol: joins", 88, ["12:00:01 protocol: joins"]),
+        ("I a.b.bird: ready: listening", 79, []),
+        ("I a.b.kubelet: pod started", 79, []),
+        ("W a.b.kubelet: no disk", 79, ["W kubelet: no disk"]),
+        ("I a.b: member alive: node-12", 20, ["member alive:", "    node-12"]),
+    ],
+)
+def test_a_pane_shows_short_lines_about_the_network(line, columns, rows):
+    assert pane_rows(f"12:00:01.234 {line}", "a.b", columns) == rows
