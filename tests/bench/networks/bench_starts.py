@@ -5,7 +5,7 @@
 The time runs from ``podwire up`` until every node has a path to every other: a route, or in Weave
 a connection with heartbeats in both directions.  A sample of the nodes must then reach each
 other's pods.  With ``--racks``, each network in that many racks is compared with itself on one
-segment.
+segment, and with ``--against COMMIT``, with itself in that commit.
 """
 
 from __future__ import annotations
@@ -136,12 +136,29 @@ def rack_rows(
     yield Row("… of routers", statistics.median(each.cpu_s["routers"] for each in routed), "s")
 
 
+def commit_rows(ours: Tree, base: Tree, network: str, nodes: int, rounds: int) -> Iterator[Row]:
+    """Yield the medians of starts in two versions, which take turns to go first."""
+    starts: dict[Tree, list[Start]] = {ours: [], base: []}
+    for number in range(rounds):
+        for version in (base, ours) if number % 2 else (ours, base):
+            starts[version].append(start(version, network, nodes))
+    figures: dict[str, Callable[[Start], float]] = {
+        f"Start of {nodes} nodes until the prompt, {network}": lambda each: each.prompt_s,
+        "… CPU time": lambda each: sum(each.cpu_s.values()),
+    }
+    for title, figure in figures.items():
+        value, before = (statistics.median(map(figure, results)) for results in starts.values())
+        yield Row(title, value, "s", {base.name: before})
+
+
 def main(arguments: Sequence[str] = ()) -> None:
     """Print the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("networks", nargs="*", metavar="NETWORK", help=", ".join(TITLES))
     parser.add_argument("--nodes", nargs="+", type=int, default=[50, 100])
-    parser.add_argument("--racks", type=int, default=0, help="compare racks with one segment")
+    comparison = parser.add_mutually_exclusive_group()
+    comparison.add_argument("--racks", type=int, default=0, help="compare racks with one segment")
+    comparison.add_argument("--against", metavar="COMMIT", help="compare with an earlier version")
     parser.add_argument("--rounds", type=int, default=1, help="starts of each network")
     parser.add_argument("--busy", action="store_true", help="other processes take half the CPUs")
     parser.add_argument("--cache", type=Path, help="keep bytecode here, and warm up only once")
@@ -159,6 +176,16 @@ def main(arguments: Sequence[str] = ()) -> None:
             warm_up(version, networks)
         if options.busy:
             stack.enter_context(half_of_the_cpus_taken())
+        if options.against:
+            base = stack.enter_context(tree(options.against))
+            warm_up(base, networks)
+            show(
+                row
+                for nodes in options.nodes
+                for network in networks
+                for row in commit_rows(version, base, network, nodes, options.rounds)
+            )
+            return
         if options.racks:
             show(
                 row
