@@ -45,6 +45,9 @@ def stopped(pid: int) -> Iterator[None]:
 
 
 def test_nodes_keep_their_routes_without_etcd_and_report_failed_members(podwire: Podwire) -> None:
+    before_ready = podwire.podwire("logs", "node-0").out.partition("ready: node node-0")[0]
+    assert set(re.findall(r"member alive: (\S+)", before_ready)) == {"node-1", "node-2"}
+
     podwire.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=3")
     podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
     pods = {pod["spec"]["nodeName"]: pod for pod in podwire.get("pods")["items"]}
