@@ -10,7 +10,8 @@ The layout is that of every pod network (ARCHITECTURE.md, "Pod networks"):
   ``protocol_fields.py`` for the fields that override a profile.
 - ``core/`` is the protocol.  ``membership.py`` is one member, ``links/`` the link-state routing,
   ``routing.py`` the resulting routes, and ``serf/`` adds events and queries.  The profiles and
-  formulas, such as the suspicion timeout, are in ``core/settings.py``.
+  formulas, such as the suspicion timeout, are in ``core/settings.py``.  A node that begins alone
+  finds the others with ``seeds.py`` and ``joiner.py``.
 - ``node/`` runs a member on sockets (``daemon.py``), programs tunnels and routes
   (``dataplane.py``) and connects pods (``pods.py``).  ``assembly.py`` combines them.
 
