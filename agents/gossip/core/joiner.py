@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.messages import Ping, emit_message
+from podwire.agents.gossip.core.streams import MemberState
 from podwire.emulator.base.backoff import BackoffPolicy
 
 if TYPE_CHECKING:
@@ -26,6 +27,8 @@ RETRY: Final = BackoffPolicy(0.25, 4.0)
 # How often seeds that can move are looked up.  A moved node cannot announce itself: its peers
 # would send their responses to its old address.
 LOOK_UP_S: Final = 1.0
+# Fixed seeds are missing again only after ``serf force-leave -prune``.
+CHECK_FIXED_S: Final = 30.0
 # A node that starts later gets this long to join by itself, so that not all nodes connect to it.
 HEAD_START_S: Final = 0.5
 # If an exchange takes longer than this, the next one begins.
@@ -119,7 +122,7 @@ class Joiner:
 
     def _update_attempts(self, now: float) -> None:
         self._seeds.refresh()
-        self._look_up_at = now + LOOK_UP_S if self._seeds.can_move else math.inf
+        self._look_up_at = now + (LOOK_UP_S if self._seeds.can_move else CHECK_FIXED_S)
         first_at = now + HEAD_START_S if self._has_started else now
         self._has_started = True
         self._attempts = {
@@ -136,9 +139,12 @@ class Joiner:
             self._table.mark_left(name)
 
     def _is_missing(self, seed: Seed) -> bool:
-        """``Seeker`` retries a member that has failed, and one that has left returns by itself."""
+        """Return False for a member that has failed at its seed: ``Seeker`` retries those."""
         member = self._table.get(seed.name)
-        return member is None or not seed.is_address_of(member)
+        if member is None or not seed.is_address_of(member):
+            return True
+        # A returning node may not find this one, if it has no access to the latest addresses.
+        return member.state is MemberState.LEFT and self._seeds.can_move
 
     def _ping(self, seed: Seed, seq: int) -> None:
         own = self._table.own

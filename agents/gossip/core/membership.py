@@ -395,6 +395,9 @@ class Membership:
     def _answer(self, ping: Ping, ip: int, port: int, now: float) -> None:
         self._table.heard(ping.source_node, ip)
         if self._joiner is not None:
+            if self._table.is_leaving and ping.is_link_test:
+                # An ack would make the sender join this member again and again.
+                return
             self._joiner.pinged(ping, now)
         notice = self._table.death_notice(ping.source_node, ip) if self._settings.extensions else ()
         if ping.is_link_test:

@@ -97,6 +97,23 @@ def test_a_node_that_has_left_still_notices_a_failure(tmp_path: Path) -> None:
     simulate(scenario)
 
 
+def test_a_node_is_not_joined_after_serf_leave_until_its_daemon_restarts(tmp_path: Path) -> None:
+    async def scenario(world: World) -> None:
+        cluster = await SeparateNodes.create(world, tmp_path)
+        cluster.start(0, at=0)
+        cluster.start(1, at=1)
+        await cluster.converge(within_s=2)
+        await cluster.nodes[1].run("serf", "leave")
+        await cluster.stop(0)
+        cluster.start(2, at=0)
+        await asyncio.sleep(3)
+        assert "node-2" not in cluster.members(1)
+        await cluster.nodes[1].run("systemctl", "restart", "gossip")
+        await cluster.converge(within_s=3)
+
+    simulate(scenario)
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_nodes_merge_after_random_starts_stops_and_partitions(tmp_path: Path, seed: int) -> None:
     settings, rng = SETTINGS[seed % len(SETTINGS)], random.Random(seed)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import math
 
 import pytest
 
@@ -93,7 +92,7 @@ def test_a_member_that_a_peer_only_assumes_is_not_adopted() -> None:
 
 
 def test_only_missing_seeds_are_pinged_with_a_backoff() -> None:
-    own = Node(node(3), node(4, DEAD), node(5, LEFT), seeds=(2, 3, 4, 5))
+    own = Node(node(2, LEFT), node(3), node(4, DEAD), seeds=(2, 3, 4))
     assert own.run_to(12) == [(at, 2) for at in (0, 0.25, 0.75, 1.75, 3.75, 7.75, 11.75)]
     assert own.joined == []
     own.table.leave(12)
@@ -119,10 +118,11 @@ def test_a_seed_that_moves_gets_time_to_join_by_itself() -> None:
     assert own.run_to(1.5) == [(1.5, 8)]
 
 
-def test_fixed_seeds_need_no_timer_once_all_are_members() -> None:
-    own = Node(node(2), node(3), can_move=False)
-    own.run_to(0)
-    assert own.joiner.get_timer() == math.inf
+def test_a_fixed_seed_is_pinged_again_only_when_its_member_is_forgotten() -> None:
+    own = Node(node(2), node(3, LEFT), can_move=False)
+    assert own.run_to(1) == []
+    own.table.forget("n3")
+    assert own.run_to(30.5) == [(30.5, 3)]
 
 
 def test_a_lone_node_joins_a_sender_that_is_no_seed() -> None:
