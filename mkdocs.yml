@@ -87,6 +87,7 @@ nav:
   - Test:
       - reach.md
       - testing.md
+      - attached-tests.md
       - virtual-time.md
       - fault-search.md
   - Reference:

@@ -109,6 +109,10 @@ def _add_long_search_options(parser: pytest.Parser, group: Any) -> None:
 
 def apply_options(config: pytest.Config) -> None:
     """Validate the options, and apply those that concern the whole run."""
+    if config.getoption("--podwire-attach") is not None:
+        from podwire.emulator.testing.plugin import attach_option
+
+        attach_option.apply_option(config)
     for option in ("--podwire-explore", "--podwire-concurrency"):
         if (count := config.getoption(option)) is not None and count < 1:
             raise pytest.UsageError(f"{option}: expected a positive integer, got {count}")

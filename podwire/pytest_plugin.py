@@ -159,6 +159,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
     settings = _settings_of(item)
     check_shared(item, settings)
+    if _attaches(item.config):
+        from podwire.emulator.testing.plugin.attach_option import check_marker
+
+        check_marker(settings)
     if settings.is_virtual:
         from podwire.emulator.testing.plugin.virtual import VirtualTest
 
@@ -275,7 +279,8 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
 
     ``@pytest.mark.podwire(...)`` configures it with the arguments of ``Cluster``, and also takes
     ``seed``.  With ``time="virtual"``, the test must be ``async def``.  With ``explore`` or
-    ``replay``, each run of the test has a new cluster.
+    ``replay``, each run of the test has a new cluster.  With ``--podwire-attach``, this fixture and
+    ``podwire_shared`` attach to that cluster instead, which must satisfy the arguments.
     """
     settings, state = _settings_of(request.node), _state(request.node)
     state.has_own_cluster = True
@@ -288,7 +293,7 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
         state.virtual.cluster = Cluster(**settings.cluster)
         yield state.virtual.cluster  # the test's own loop starts it
     elif _attaches(request.config):
-        yield from _attached(request)
+        yield from _attached(request, "@pytest.mark.podwire", settings.cluster)
     else:
         yield from _running(request, settings.cluster)
 
@@ -378,7 +383,9 @@ def podwire_shared(
     import asyncio
 
     if _podwire_for_all is None:
-        yield from _attached(request)
+        yield from _attached(
+            request, "podwire_settings", request.getfixturevalue("podwire_settings")
+        )
         return
     cluster, snapshot = _podwire_for_all
     asyncio.run(snapshot.update(cluster.name))
@@ -392,10 +399,17 @@ def _attaches(config: pytest.Config) -> bool:
     return config.getoption("--podwire-attach") is not None
 
 
-def _attached(request: pytest.FixtureRequest) -> Generator[Cluster]:
+def _attached(
+    request: pytest.FixtureRequest, where: str, wanted: Mapping[str, Any]
+) -> Generator[Cluster]:
     from podwire.emulator.testing.plugin.attach_option import attached
 
-    with attached(request.config) as cluster:
+    if _state(request.node).cluster is not None:
+        raise pytest.UsageError(
+            "--podwire-attach provides one cluster, but the test requests both podwire_cluster "
+            "and podwire_shared"
+        )
+    with attached(request.config, where, wanted) as cluster:
         _assign(request, cluster)
         with _recorded(request, cluster, shared=True):
             yield cluster

@@ -16,6 +16,7 @@ from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status, lost_machines
+from podwire.emulator.cluster.state.contents import ATTACHED
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 
@@ -132,7 +133,11 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
     for lost in lost_machines(status) if _TO_KUBELET & {*args.argv} else ():
         print(f"podwire: warning: {lost}; its pods are unreachable", file=sys.stderr)
     _warn_about_other_cluster(name, Path(status["kubeconfig"]), is_named=args.is_named)
-    return client_environment(status, os.environ)
+    variables = client_environment(status, os.environ)
+    # An attached test's kubeconfig selects the same cluster, and records the test's objects.
+    if Path(os.environ.get("KUBECONFIG", "")).parent.parent == Path(status["directory"], ATTACHED):
+        del variables["KUBECONFIG"]
+    return variables
 
 
 def _warn_about_other_cluster(name: str, kubeconfig: Path, *, is_named: bool) -> None:

@@ -3,12 +3,13 @@
 A ``LinkFault`` impairs the packets between two groups of targets.  A ``ProcessFault`` stops or
 slows a machine or one of its programs.  An ``Incident`` gives a node a well-known kernel bug.
 ``impairments`` is the only function that decides what a packet between two endpoints suffers.
-Everything here is pure.
+A fault's ``owner`` is the run of ``Cluster.attach`` that has injected it, or "".  Everything here
+is pure.
 """
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.commands import suggest
@@ -154,6 +155,7 @@ class LinkFault:
     far: tuple[Target, ...] = ()
     impairment: Impairment = Impairment(loss=100)  # noqa: RUF009 - it is immutable
     one_way: bool = False
+    owner: str = field(default="", repr=False, kw_only=True)
     # The sides as sets: one can have a thousand machines.
     _sides: tuple[frozenset[Target], ...] = field(init=False, compare=False, repr=False)
     # The impairment with a reason, which names all of those machines.
@@ -219,6 +221,7 @@ class ProcessFault:
     program: str = ""
     delay_s: float = 0
     pods: Target | None = None
+    owner: str = field(default="", repr=False, kw_only=True)
 
     @property
     def place(self) -> str:
@@ -279,6 +282,7 @@ class Incident:
     machine: str
     probability: float = 100
     earlier: tuple[str, ...] = ()
+    owner: str = field(default="", repr=False, kw_only=True)
 
     def affects(self, node: str) -> bool:
         """Return whether a node has this incident."""
@@ -328,6 +332,8 @@ def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any
 
     ``pods`` are the names and addresses of the pods that it affects now.
     """
+    if fault.owner:
+        return to_json(replace(fault, owner=""), pods) | {"owner": fault.owner}
     if isinstance(fault, Incident):
         # Readers of the list expect the keys of a link fault in every entry.
         unimpaired = to_json(LinkFault(machines(fault.machine), (), Impairment()))
@@ -378,6 +384,8 @@ def machine_faults(entries: Iterable[Mapping[str, Any]]) -> list[ProcessFault]:
 
 
 def _parse(value: Mapping[str, Any]) -> Fault:
+    if owner := value.get("owner"):
+        return replace(_parse({**value, "owner": ""}), owner=str(owner))
     if "incident" in value:
         earlier = tuple(value.get("earlier", ()))
         return Incident(value["incident"], value["machines"][0], value["probability"], earlier)

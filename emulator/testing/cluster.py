@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.spec.options import ClusterOptions
-from podwire.emulator.host.control.supervisor import SupervisorClient
-from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
 from podwire.emulator.testing.default_control_plane import choose_kubernetes
@@ -22,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from podwire.emulator.net.events import Event
+    from podwire.emulator.net.topology import Topology
 
 
 class Cluster(ClusterHostPrograms, ClusterChaos):
@@ -111,9 +108,14 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
         """Use a cluster that is already running: ``async with Cluster.attach("demo") as cluster``.
 
         ``name`` is that of ``podwire --name``; the default is ``PODWIRE_CLUSTER``, or else
-        ``podwire``.  The cluster keeps running when the block exits.
+        ``podwire``.  In synchronous code, ``start`` attaches and ``stop`` detaches.
 
-        Entering the block raises ``UsageError`` if the cluster is not running.
+        The cluster keeps running when the block exits.  Only the objects and faults that were
+        created through this object or its ``kubeconfig`` are removed, and its changes to other
+        objects are undone.  If the process is killed, the next ``attach`` does that.  Whatever
+        cannot be removed causes a ``RuntimeWarning``.
+
+        Entering the block raises ``UsageError`` if the cluster is not running, or in virtual time.
         """
         from podwire.emulator.testing.attached.backend import Attached
 
@@ -125,18 +127,16 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
 
     async def topology(self) -> Topology:
         """Return the machines, their interfaces and states, the links and the active faults."""
-        return Topology.from_json((await self._machines.status())["topology"])
+        return await self._machines.topology()
 
     def events(self) -> AsyncGenerator[Event]:
         """Follow the topology with ``async for``: first a ``Snapshot``, then each change.
 
         The stream begins when the first event is read.  A reader that falls 4,096 events behind
-        gets a new ``Snapshot``.  Iteration ends when this object stops the cluster, and raises
-        ``PodwireError`` if the cluster disappears otherwise.
+        gets a new ``Snapshot``.  Iteration ends when this object stops the cluster or detaches, and
+        raises ``PodwireError`` if the cluster disappears otherwise.
         """
-        node = self._machines.machine(self.nodes[0])
-        address = Path(node["control"]).with_stem("supervisor")
-        return self._until_stopped(follow(SupervisorClient(address, self._machines.transport)))
+        return self._until_stopped(self._machines.events())
 
     async def _until_stopped(self, source: AsyncGenerator[Event]) -> AsyncGenerator[Event]:
         try:

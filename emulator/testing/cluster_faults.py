@@ -8,7 +8,7 @@ import os
 import warnings
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.cluster.faults import disruptions
@@ -21,6 +21,7 @@ from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
 from podwire.emulator.net.faults import CRASH, ProcessFault
+from podwire.emulator.testing import node_settings
 from podwire.emulator.testing.blocks import (
     block,
     check_switches,
@@ -476,13 +477,9 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``PodwireError`` if the node rejects the name or the value.
         """
-        before = await self._on_node(node, "sysctl", "-n", name)
-        await self._on_node(node, "sysctl", "-w", f"{name}={value}")
-        try:
+        async with node_settings.sysctl(self, node, name, value):
             with self._journal.fault(f"{node} has {name}={value}", cluster_time()):
                 yield
-        finally:
-            await self._on_node(node, "sysctl", "-w", f"{name}={before.strip()}")
 
     @fault
     @contextlib.asynccontextmanager
@@ -493,21 +490,9 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``PodwireError`` if the interface does not exist or rejects the size.
         """
-        shown = await self._on_node(node, "ip", "link", "show", interface)
-        before = shown.partition(" mtu ")[2].split()[0]
-        await self._on_node(node, "ip", "link", "set", "dev", interface, "mtu", str(size))
-        try:
+        async with node_settings.mtu(self, node, interface, size):
             with self._journal.fault(f"{interface} of {node} has the MTU {size}", cluster_time()):
                 yield
-        finally:
-            await self._on_node(node, "ip", "link", "set", "dev", interface, "mtu", before)
-
-    async def _on_node(self, node: str, *argv: str) -> str:
-        """The output of a command that must succeed."""
-        done = await self.exec(node, *argv)
-        if done.exit_code:
-            raise PodwireError(f"{node}: {' '.join(argv)}: {done.stderr.strip()}")
-        return done.stdout
 
 
 def _check_targets(kind: FaultKind, first: str, second: object) -> None:

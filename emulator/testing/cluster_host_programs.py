@@ -67,6 +67,7 @@ class ClusterHostPrograms(ClusterPrograms):
         host_programs.check_command(argv, options)
         numbers = host_programs.service_ports(port, ports)
         client = self._api.client
+        await self._check_name_is_free(name, namespace)
         async with contextlib.AsyncExitStack() as stack:
             labels, listening, ready_port = {LABEL: name}, None, None
             if numbers:

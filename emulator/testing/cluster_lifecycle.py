@@ -78,7 +78,7 @@ class ClusterLifecycle:
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
         self._dns_answers = False
         await self._machines.start()
-        self._warn_about_version()
+        self._on_started()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -109,7 +109,7 @@ class ClusterLifecycle:
         """
         self._is_stopping = False
         self._real_time().start_now(outlive=outlive)
-        self._warn_about_version()
+        self._on_started()
         return self
 
     def begin(self) -> bool:
@@ -142,6 +142,12 @@ class ClusterLifecycle:
         """
         self._is_stopping = True
         self._real_time().stop_now()
+        self._connection = None  # a later start needs a new client
+
+    def _on_started(self) -> None:
+        if self._machines.has_dns is not None:
+            self.has_dns = self._machines.has_dns
+        self._warn_about_version()
 
     def _warn_about_version(self) -> None:
         """Repeat the warning of ``podwire up``, whose output is not shown."""

@@ -14,9 +14,10 @@ from podwire.emulator.cluster.client.program_pods import (
     program_pod,
     target_port,
 )
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.informer import Informer
-from podwire.emulator.kube.client.meta import pod_ips, service_versions
+from podwire.emulator.kube.client.meta import is_deleting, pod_ips, service_versions
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import (
     NODES,
@@ -53,6 +54,15 @@ if TYPE_CHECKING:
 DNS_NAMESPACE: Final = "kube-system"
 DNS_SERVICE: Final = "kube-dns"
 RUNNING: Final = "jsonpath={.status.phase}=Running"
+
+
+class _DefaultName(str):
+    """A name that the caller has not chosen."""
+
+    __slots__ = ()
+
+
+DEFAULT_CLIENT: Final[str] = _DefaultName("client")
 
 
 class ClusterPrograms(ClusterObjects):
@@ -110,6 +120,7 @@ class ClusterPrograms(ClusterObjects):
                 await client.get(SERVICEACCOUNTS, namespace, service_account)
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._chaos.teardown.end)
+            await self._check_name_is_free(name, namespace)
             service = await self._find(SERVICES, namespace, name)
             if service is None and (new := wanted.service()) is not None:
                 service = await client.create(SERVICES, new)
@@ -141,6 +152,22 @@ class ClusterPrograms(ClusterObjects):
                     await self._until_forwarded(name, namespace, own, pod_ips(pod))
             stack.callback(self._chaos.teardown.begin)
             yield
+
+    async def _check_name_is_free(self, name: str, namespace: str) -> None:
+        """Raise UsageError if a program would share traffic with an attached cluster's pods."""
+        if not self._machines.run_id:
+            return
+        client = self._api.client
+        service = await self._find(SERVICES, namespace, name)
+        labels = (service["spec"].get("selector") if service else None) or {LABEL: name}
+        for pod in (await client.list(PODS, namespace)).items:
+            is_selected = labels.items() <= (pod["metadata"].get("labels") or {}).items()
+            collides = name_of(pod) == name or (is_selected and not is_deleting(pod))
+            if collides and not await self._machines.owns(client, pod):
+                raise UsageError(
+                    f"the name {name!r} is in use in the attached cluster, by pod/{name_of(pod)}, "
+                    "which this run did not create; pass another name= or namespace="
+                )
 
     async def _create_pods(
         self, stack: contextlib.AsyncExitStack, objects: Sequence[Object]
@@ -201,29 +228,59 @@ class ClusterPrograms(ClusterObjects):
     @block
     @contextlib.asynccontextmanager
     async def session(
-        self, *, pod: str = "client", node: str = "", namespace: str = "default", **options: Any
+        self,
+        *,
+        pod: str = DEFAULT_CLIENT,
+        node: str = "",
+        namespace: str = "default",
+        **options: Any,
     ) -> AsyncGenerator[aiohttp.ClientSession]:
         """Open an ``aiohttp.ClientSession`` that sends its requests from inside a pod.
 
         Use it with ``async with``.  If ``pod`` does not exist in ``namespace``, it is created for
         the duration of the block, on ``node`` if one is given.  ``options`` are passed to
-        ``aiohttp.ClientSession``.
+        ``aiohttp.ClientSession``.  In an attached cluster, the default name gets a suffix if
+        somebody else's pod has it.
 
         Raises ``ApiError`` if the pod cannot be created, and ``TimeoutError`` if it is not ready
         within 30 seconds.
         """
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._chaos.teardown.end)
-            self._chaos.client_pods.append((namespace, pod))
-            stack.callback(self._chaos.client_pods.remove, (namespace, pod))
-            if await self._find(PODS, namespace, pod) is None:
-                node = node or self._chaos.spared_node
-                await stack.enter_async_context(self._pod(pod, namespace, {LABEL: pod}, node))
+            pod = await self._client_pod(stack, pod, namespace, node)
             connector = StackConnector(self.network(pod, namespace=namespace))
             session = aiohttp.ClientSession(connector=connector, **options)
             await stack.enter_async_context(session)
             stack.callback(self._chaos.teardown.begin)
             yield session
+
+    async def _client_pod(
+        self, stack: contextlib.AsyncExitStack, wanted: str, namespace: str, node: str
+    ) -> str:
+        """Find a session's pod, or create it until ``stack`` closes; return its name."""
+        name, run_id = str(wanted), self._machines.run_id
+        may_rename = bool(run_id) and wanted is DEFAULT_CLIENT
+        self._chaos.client_pods.append((namespace, name))
+        stack.callback(self._chaos.client_pods.remove, (namespace, name))
+        if (found := await self._find(PODS, namespace, name)) is None:
+            new = self._pod(name, namespace, {LABEL: name}, node or self._chaos.spared_node)
+            try:
+                await stack.enter_async_context(new)
+            except ApiError as error:
+                if not (may_rename and error.is_already_exists):
+                    raise
+            else:
+                return name
+        elif await self._machines.owns(self._api.client, found):
+            return name
+        elif not may_rename:
+            if node and found["spec"].get("nodeName") != self._machines.node_name(node):
+                raise UsageError(
+                    f"pod/{name} already exists in the attached cluster, but not on {node}; pass "
+                    "another pod=, or omit node="
+                )
+            return name
+        return await self._client_pod(stack, f"{name}-{run_id}", namespace, node)
 
     def network(self, pod: str, *, namespace: str = "default") -> AsyncioNetwork:
         """Return the network of ``pod`` in ``namespace``, for opening sockets inside that pod.

@@ -78,7 +78,8 @@ class Objects:
         self.client = client
         self._kinds: list[Kind] = []
 
-    async def _discover(self) -> list[Kind]:
+    async def discover(self) -> list[Kind]:
+        """Return all kinds that the server has now."""
         found: list[Kind] = []
         for path in ("/api", "/apis"):
             answer = await self.client.raw("GET", path, headers={"Accept": DISCOVERY})
@@ -93,14 +94,14 @@ class Objects:
         try:
             return of_object(self._kinds, obj, "the manifest")
         except UsageError:
-            return of_object(await self._discover(), obj, "the manifest")
+            return of_object(await self.discover(), obj, "the manifest")
 
     async def kind(self, name: str) -> Kind:
         """The kind that is called ``pods``, ``po`` or ``deployments.apps``; UsageError."""
         try:
             return find(self._kinds, name)
         except UsageError:
-            return find(await self._discover(), name)
+            return find(await self.discover(), name)
 
     async def apply(self, objects: Iterable[Object], namespace: str) -> list[Object]:
         """Create or change objects, as server-side apply does; returns them as stored."""
@@ -124,7 +125,7 @@ class Objects:
         now = asyncio.get_running_loop().time
         deadline = now() + SERVED_TIMEOUT_S
         while now() < deadline:
-            if name_of(definition) in (kind.resource.qualified for kind in await self._discover()):
+            if name_of(definition) in (kind.resource.qualified for kind in await self.discover()):
                 return
             await asyncio.sleep(POLL_S)
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
+from podwire.emulator.testing.cluster_programs import DEFAULT_CLIENT
 from podwire.emulator.testing.serving.sync_process import SyncProcess
 
 if TYPE_CHECKING:
@@ -90,6 +91,13 @@ class SyncCluster(SyncMethods):
         self._stack = contextlib.ExitStack()
         self._has_exited = False
 
+    @classmethod
+    def attach(cls, name: str | None = None) -> SyncCluster:
+        """Use the running cluster ``name`` during a ``with`` block.  See ``Cluster.attach``."""
+        attached = cls(cluster=Cluster.attach(name))
+        attached._is_own = True
+        return attached
+
     def _run_loop(self) -> None:
         asyncio.set_event_loop(self._loop)
         try:
@@ -160,7 +168,7 @@ class SyncCluster(SyncMethods):
         url: str,
         *,
         method: str = "GET",
-        pod: str = "client",
+        pod: str = DEFAULT_CLIENT,
         namespace: str = "default",
         **options: Any,
     ) -> Response:

@@ -10,7 +10,7 @@ from typing import IO, Any, Final
 # Has an entry for each descriptor.
 DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 # The operations of ``flock``, whose numbers are the same on all hosts.
-LOCK_SH, LOCK_EX, LOCK_NB = 1, 2, 4
+LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
 # macOS's MAXPATHLEN.
 _PATH_BYTES: Final = 1024
 

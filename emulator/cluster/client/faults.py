@@ -18,6 +18,7 @@ from podwire.emulator.cluster.client.status import (
 )
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import FileStore
+from podwire.emulator.cluster.state.contents import ATTACHED
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
 from podwire.emulator.host.control.supervisor_messages import outages_of
@@ -25,6 +26,8 @@ from podwire.emulator.host.control.supervisor_messages import outages_of
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.cluster.faults.injector import ProcessControl
+    from podwire.emulator.cluster.faults.targets import ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.faults import ProcessFault
@@ -35,6 +38,11 @@ POLL_S: Final = 0.1
 
 def injector_of(status: ClusterStatus) -> Injector:
     """Return the injector for the cluster with this status."""
+    return Injector(status, *injector_parts(status))
+
+
+def injector_parts(status: ClusterStatus) -> tuple[FileStore, ProcessControl, ListObjects]:
+    """Return the other arguments of ``Injector``."""
 
     async def list_objects(resource: Resource) -> Sequence[Mapping[str, Any]]:
         check_api_server(status)
@@ -47,7 +55,19 @@ def injector_of(status: ClusterStatus) -> Injector:
 
     processes = _Separate(status) if status["supervisor"] is None else _Supervised(status)
     relay = str(ClusterDirectory(status["name"]).supervisor_socket) if "machine" in status else ""
-    return Injector(status, FileStore(Path(status["directory"]), relay), processes, list_objects)
+    return FileStore(Path(status["directory"]), relay), processes, list_objects
+
+
+def machine_mark(status: ClusterStatus, machine: str) -> Path:
+    """Return the file that exists if a machine's latest fault came from an attached test."""
+    return Path(status["directory"], ATTACHED, f"failed-{machine}")
+
+
+def _unmark(status: ClusterStatus, fault: ProcessFault) -> None:
+    """Keep the cleanup of attached tests from healing a fault that the user has just injected."""
+    if not fault.owner:
+        with contextlib.suppress(OSError):
+            machine_mark(status, fault.machine).unlink()
 
 
 def failed_servers(status: ClusterStatus) -> str:
@@ -65,6 +85,7 @@ class _Separate:
 
     async def fail(self, fault: ProcessFault) -> None:
         await self._ask(fault.machine, fail=fault.kind, delay_s=fault.delay_s)
+        _unmark(self._status, fault)
 
     async def heal(self, names: Sequence[str]) -> None:
         await asyncio.gather(*(self._ask(name, heal=True) for name in names))
@@ -110,6 +131,7 @@ class _Supervised:
     async def fail(self, fault: ProcessFault) -> None:
         async with supervisor_of(self._status) as supervisor:
             await supervisor.fail(fault.machine, fault.kind, fault.delay_s)
+        _unmark(self._status, fault)
 
     async def heal(self, names: Sequence[str]) -> None:
         async with supervisor_of(self._status) as supervisor:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, TypeGuard
 
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
@@ -116,7 +116,7 @@ class Injector(Planner):
         """
         if self._remembers and any(map(self._stops_api, faults)) and not self._is_api_down():
             await self._resolver.remember_all()
-        stored = [fault for fault in faults if not _is_of_machine(fault)]
+        stored = [fault for fault in faults if not is_of_machine(fault)]
         places = {*map(_place, stored)} if replace else set()
         replaced: list[Fault] = []
 
@@ -226,7 +226,8 @@ class Injector(Planner):
         return [each.get("control", "") for each in entries if each["name"] in stopped]
 
 
-def _is_of_machine(fault: Fault) -> bool:
+def is_of_machine(fault: Fault) -> TypeGuard[ProcessFault]:
+    """Return whether a fault is that of a whole machine, which is not in the fault store."""
     return isinstance(fault, ProcessFault) and not fault.program
 
 

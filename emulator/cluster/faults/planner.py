@@ -38,7 +38,9 @@ from podwire.emulator.net.faults import (
     LinkFault,
     ProcessFault,
     Target,
+    machine,
     machine_faults,
+    machine_links,
     machines,
 )
 
@@ -126,6 +128,23 @@ class Planner:
 
     def _is_api_down(self) -> bool:
         return "lost" in self._status["controlplane"] or any(map(self._stops_api, self.faults()))
+
+    def stalled_nodes(self) -> set[str]:
+        """Return the nodes whose kube-proxy a stored fault keeps from following the API server."""
+        stored = self._store.read()[1]
+        server = machine(host_of(self._status, "controlplane"))
+        cuts = [link for link in machine_links(stored) if link.impairment.loss == 100]
+        stopped = {
+            fault.machine
+            for fault in stored
+            if isinstance(fault, ProcessFault) and fault.program == KUBE_PROXY and not fault.delay_s
+        }
+        return stopped | {
+            name
+            for name in (node["name"] for node in self._status["nodes"])
+            for cut in cuts
+            if cut.affects(machine(name), server) or cut.affects(server, machine(name))
+        }
 
     def faults(self) -> Faults:
         """Return all faults: those of links and programs, then those of machines."""

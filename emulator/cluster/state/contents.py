@@ -27,6 +27,8 @@ DISPOSABLE: Final = "disposable"
 SWITCHES: Final = "switches"
 # The addresses of separately started components.
 ADDRESSES: Final = "addresses"
+# What tests with ``Cluster.attach`` have changed, until it is undone.
+ATTACHED: Final = "attached"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"
 # The machines of a cluster with ``--listen``, and their nodes.
@@ -51,7 +53,7 @@ KUBECTL_CACHE: Final = "kubectl-cache"
 # Everything else that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
-) | {ADDRESSES, NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
+) | {ADDRESSES, ATTACHED, NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
 # What a process leaves that is killed in ``replace_file``.
 _UNFINISHED: Final = re.compile(r"\.(.+)\.[0-9a-f]{16}")
 # Only a cluster has one of these; names such as "pki" or "logs" occur in any project.

@@ -1,1 +1,7 @@
-"""``Cluster.attach``: uses a cluster that is already running, and leaves it as it was."""
+"""``Cluster.attach``: uses a cluster that is already running, and leaves it as it was.
+
+A *run* lasts from attaching to detaching.  Before it changes the cluster, it writes one of the
+``entries`` into its ``ledger``: the ``recorder`` does so for the ``requests`` to the API server,
+which other programs send through the ``proxy``, and ``faults`` does so for injected faults.  The
+``cleanup`` undoes the ledgers of all runs that have ended, whether they detached or were killed.
+"""

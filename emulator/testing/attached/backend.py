@@ -3,22 +3,267 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import functools
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.text.phrases import abridged
+from podwire.emulator.base.waits import shielded
+from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.client.status import (
+    check_api_server,
+    fetch_status,
+    machines_of,
+    running_clusters,
+)
+from podwire.emulator.cluster.client.topology import events_of, with_all_faults
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, check_cluster_name
+from podwire.emulator.cluster.state.contents import ATTACHED
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import home
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import SERVICES
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.topology import Topology
+from podwire.emulator.testing.attached.cleanup import clean_up
+from podwire.emulator.testing.attached.entries import KernelSetting
+from podwire.emulator.testing.attached.faults import RecordingInjector
+from podwire.emulator.testing.attached.ledger import Ledger, exclusive_turn
+from podwire.emulator.testing.attached.reading import read
+from podwire.emulator.testing.attached.recorder import Recorder, RecordingClient
+from podwire.emulator.testing.backends.machines import not_running
 from podwire.emulator.testing.backends.processes import RealTime
+from podwire.emulator.testing.connection import show_warning
+from podwire.emulator.testing.instances.instance import outside_pods
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.net.events import Event
+    from podwire.emulator.testing.attached.proxy import Proxy
+    from podwire.emulator.testing.observed import Completed
+
+T = TypeVar("T")
+
+# Running clusters in an error, and problems in a warning.
+MAX_NAMED: Final = 10
+# How often the status is fetched while it disagrees with the control sockets.
+REFRESH_S: Final = 1.0
+API_TIMEOUT_S: Final = 10.0
+
+
+def run_blocking(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine from synchronous code, whether or not this thread has an event loop."""
+    with ThreadPoolExecutor(1) as pool:
+        return outside_pods().run(pool.submit, asyncio.run, work).result()
+
+
+async def attachable_status(name: str) -> ClusterStatus:
+    """Return a cluster's status; raises UsageError if it is not running."""
+    check_cluster_name(name)
+    if not ClusterDirectory(name).is_running():
+        running = abridged(running_clusters(), MAX_NAMED) or "none"
+        raise UsageError(
+            f"cannot attach to cluster {name!r}: it is not running (running in {home()}: "
+            f"{running}); start it first, or check the name and PODWIRE_HOME"
+        )
+    status = await fetch_status(name)
+    for machine in status.get("machines", ()):
+        from podwire.emulator.cluster.multihost.link.protocol import version
+
+        # The supervisors of earlier releases would pass faults on without their owners.
+        if machine["release"] != version() and not machine["lost"]:
+            raise UsageError(
+                f"cannot attach to cluster {name!r}: machine {machine['name']} runs Podwire "
+                f"{machine['release']}; restart it with {version()}"
+            )
+    return status
 
 
 class Attached(RealTime):
-    """The processes of a running cluster, which are neither started nor stopped."""
+    """The processes of a running cluster: ``start`` attaches to them, and ``stop`` detaches."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self._directory = ClusterDirectory(name)
+        self._ledgers = self._directory.path / ATTACHED
+        self._own: Ledger | None = None
+        self._proxy: Proxy | None = None
+        # The control sockets that last caused a refresh of the status, and its monotonic time.
+        self._refreshed: tuple[set[str], float] = (set(), 0)
+
+    @property
+    def _ledger(self) -> Ledger:
+        if self._own is None:
+            raise not_running()
+        return self._own
 
     async def start(self) -> None:
         """See ``Machines``."""
-        self._initial = await fetch_status(self._name)
+        if isinstance(asyncio.get_running_loop(), SimLoop):
+            raise UsageError("Cluster.attach needs real time: its cluster cannot use virtual time")
+        if self._own is not None:
+            raise UsageError("this Cluster is already attached; call Cluster.attach again instead")
+        status = await attachable_status(self._name)
+        # The user may have selected another context in the file.
+        self._config = KubeConfig.from_file(status["kubeconfig"], self._name)
+        async with exclusive_turn(self._ledgers):
+            self._warn(await clean_up(self._name, self._config, self._ledgers))
+            status = await fetch_status(self._name)
+            self.has_dns = await self._finds_dns(status)
+            self._own, self._initial = Ledger.begin(self._ledgers), status
+        self.run_id = self._own.run
+        self._detached: Future[None] = Future()
+        self._detached.set_running_or_notify_cancel()  # a reader of events cannot cancel it
+
+    async def _finds_dns(self, status: ClusterStatus) -> bool:
+        """Look for cluster DNS, which is assumed while the API server is unavailable."""
+        with contextlib.suppress(PodwireError, OSError):
+            check_api_server(status)
+            async with asyncio.timeout(API_TIMEOUT_S), RestClient(self._config) as client:
+                return bool(await read(client, SERVICES.path("kube-system"), "kube-dns"))
+        return True
+
+    async def stop(self) -> None:
+        """See ``Machines``.  The cleanup also completes if the caller is cancelled."""
+        stopping = asyncio.get_running_loop().run_in_executor(None, self.stop_now)
+        try:
+            await shielded(stopping)
+        except asyncio.CancelledError:
+            await shielded(stopping)
+            raise
 
     def start_now(self, *, outlive: bool) -> None:
         """See ``RealTime``."""
-        asyncio.run(self.start())
+        if outlive:
+            raise UsageError("outlive does not apply to an attached cluster, which keeps running")
+        run_blocking(self.start())
 
     def stop_now(self) -> None:
         """See ``RealTime``."""
-        self._initial = None
+        ledger, proxy = self._own, self._proxy
+        self._own = self._proxy = self._initial = None
+        if proxy is not None:
+            proxy.close()
+        if ledger is not None:
+            self._detached.set_result(None)
+            ledger.end()
+            if self._ledgers.exists():  # otherwise the user has removed the cluster
+                self._warn(run_blocking(self._clean_up()))
+
+    async def _clean_up(self) -> list[str]:
+        try:
+            async with exclusive_turn(self._ledgers):
+                return await clean_up(self._name, self._config, self._ledgers)
+        except (PodwireError, OSError) as error:
+            return [f"could not clean up: {error}; the next attached run will try again"]
+
+    def _warn(self, problems: Sequence[str]) -> None:
+        for problem in problems[:MAX_NAMED]:
+            show_warning(f"cluster {self._name!r}: {problem}", RuntimeWarning)
+        if rest := problems[MAX_NAMED:]:
+            show_warning(f"cluster {self._name!r}: {len(rest)} more remain", RuntimeWarning)
+
+    async def status(self) -> ClusterStatus:
+        """See ``Machines``."""
+        status = await super().status()
+        if self._initial is not None:
+            self._initial = status
+        return status
+
+    @property
+    def initial_status(self) -> ClusterStatus:
+        """See ``Machines``.  It is fetched again when a machine has joined or left."""
+        known = {Path(each["control"]).stem for each in machines_of(super().initial_status)}
+        sockets = {path.stem for path in self._directory.sockets.glob(f"*{CONTROL_SUFFIX}")}
+        sockets -= {"supervisor", "controlplane"}
+        earlier, at = self._refreshed
+        if sockets != known and (sockets != earlier or time.monotonic() > at + REFRESH_S):
+            with contextlib.suppress(PodwireError, OSError):  # the next operation reports it
+                run_blocking(self.status())
+            self._refreshed = sockets, time.monotonic()
+        return super().initial_status
+
+    def syncing_nodes(self, status: ClusterStatus) -> list[ComponentStatus]:
+        """See ``Machines``.  A test cannot wait for the user to repair a node."""
+        stalled = injector_of(status).stalled_nodes()
+        return [
+            node
+            for node in super().syncing_nodes(status)
+            if node["ready"] and "lost" not in node and node["name"] not in stalled
+        ]
+
+    def _running_proxy(self) -> Proxy:
+        if self._proxy is None:
+            from podwire.emulator.testing.attached.proxy import Proxy
+
+            self._proxy = outside_pods().run(Proxy, self._name, self._config, self._ledger)
+        return self._proxy
+
+    @property
+    def kubeconfig(self) -> Path:
+        """See ``Machines``."""
+        if self._own is None:
+            raise not_running()
+        return self._running_proxy().kubeconfig
+
+    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:
+        """See ``Machines``."""
+        if not any("kubectl" in word for word in argv):
+            return await super().run_on_node(node, argv, stdin)
+        from podwire.emulator.testing.attached.node_kubectl import through_proxy
+
+        await self.check_working(node)
+        control = self.machine(node)["control"]
+        async with through_proxy(self._running_proxy(), control, argv) as command:
+            return await super().run_on_node(node, command, stdin)
+
+    async def topology(self) -> Topology:
+        """See ``Machines``."""
+        return Topology.from_json((await with_all_faults(await self.status()))["topology"])
+
+    async def events(self) -> AsyncGenerator[Event]:
+        """See ``Machines``.  The stream ends when the run does."""
+        if self._own is None:
+            raise not_running()
+        detached = asyncio.wrap_future(self._detached)
+        async with contextlib.aclosing(events_of(self._name)) as source:
+            while True:
+                event = asyncio.ensure_future(anext(source))
+                try:
+                    await asyncio.wait((event, detached), return_when=asyncio.FIRST_COMPLETED)
+                finally:
+                    event.cancel()
+                    await asyncio.wait((event,))
+                if event.cancelled():
+                    return
+                yield event.result()
+
+    def client(self) -> RestClient:
+        """See ``Machines``."""
+        ledger = self._ledger
+        return RecordingClient(self._config, ledger)
+
+    async def injector(self, api: RestClient) -> RecordingInjector:
+        """See ``Machines``."""
+        return RecordingInjector(await self.status(), self._ledger)
+
+    async def owns(self, api: RestClient, obj: Object) -> bool:
+        """See ``Machines``."""
+        return await Recorder(self._ledger, api).owns(obj)
+
+    def note_setting(
+        self, node: str, read: Sequence[str], words: str, restore: Sequence[str]
+    ) -> Callable[[], None]:
+        """See ``Machines``."""
+        if (machine := self.find(node)) is None:
+            raise UsageError(f"unknown node {node!r} (available: {', '.join(self.nodes)})")
+        key = self._ledger.write(KernelSetting(time.time(), machine["name"], read, words, restore))
+        return functools.partial(self._ledger.erase, key)

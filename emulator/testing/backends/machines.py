@@ -10,22 +10,25 @@ import asyncio
 import contextlib
 import functools
 from abc import ABC, abstractmethod
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.status import machines_of, outage_error
+from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.captures import capture
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
-    from pathlib import Path
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.faults.targets import Listings
@@ -35,6 +38,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.net.events import Event
     from podwire.emulator.testing.observed import CapturedPacket, Completed
 
 
@@ -49,6 +53,9 @@ class Machines(ABC):
     # Set by ``start``: the way to the control addresses, and the status at that time.
     transport: Connector = UNIX_SOCKETS
     _initial: ClusterStatus | None = None
+    # Only for an attached cluster, which has other users: this one's ID, and whether it found DNS.
+    run_id = ""
+    has_dns: bool | None = None
 
     @functools.cached_property
     def listings(self) -> Listings:
@@ -92,6 +99,25 @@ class Machines(ABC):
         """Return the first node's network for the host's programs, only in real time."""
         raise UsageError("a cluster in virtual time has no URL for real clients: use session()")
 
+    # What depends on whether the cluster has other users
+
+    async def owns(self, api: RestClient, obj: Object) -> bool:
+        """Return whether an object belongs to the test, and not to another user of the cluster."""
+        return True
+
+    def note_setting(
+        self, node: str, read: Sequence[str], words: str, restore: Sequence[str]
+    ) -> Callable[[], None]:
+        """Record the command that restores a node's setting; call the result when it has run.
+
+        While the test's value applies, the output of the command ``read`` contains ``words``.
+        """
+        return lambda: None
+
+    def syncing_nodes(self, status: ClusterStatus) -> list[ComponentStatus]:
+        """Return the nodes that are expected to apply a new Service."""
+        return [node for node in status["nodes"] if node["node_name"] and not node["fault"]]
+
     # Names and addresses
 
     @property
@@ -129,11 +155,17 @@ class Machines(ABC):
         """Raise PodwireError if a machine has a fault that keeps it from responding."""
         status = await self.status()
         for each in (*machines_of(status), status["controlplane"]):
-            if name and name in (each["name"], each.get("node_name")) and each.get("fault"):
+            if not name or name not in (each["name"], each.get("node_name")):
+                continue
+            if each.get("fault"):
                 raise PodwireError(
                     f"{ProcessFault(each['fault'], each['name'])}: it does not respond until the "
                     f"{each['fault']}() fault ends"
                 )
+            if lost := each.get("lost"):
+                raise PodwireError(f"{name} is unreachable: {lost}")
+            if (outage := each.get("outage")) and outage["state"] != "disconnected":
+                raise outage_error(each["name"], outage)
 
     async def reachable_pod(self, api: RestClient, namespace: str, name: str) -> Object:
         """Return a pod; raise PodwireError if the control plane or its node has failed."""
@@ -148,6 +180,15 @@ class Machines(ABC):
 
     # Operations
 
+    async def topology(self) -> Topology:
+        """Return the current topology, with the active faults."""
+        return Topology.from_json((await self.status())["topology"])
+
+    def events(self) -> AsyncGenerator[Event]:
+        """Yield a snapshot of the topology, then each change."""
+        address = Path(self.machine(self.nodes[0])["control"]).with_stem("supervisor")
+        return follow(SupervisorClient(address, self.transport))
+
     async def until_applied(self, version: int, service_version: int) -> None:
         """Wait until the working nodes have the rules of these EndpointSlices and Services."""
 
@@ -155,8 +196,7 @@ class Machines(ABC):
             async with NodeClient(address, self.transport) as node:
                 await node.until_applied(version, service_version)
 
-        nodes = (await self.status())["nodes"]
-        working = [node for node in nodes if node["node_name"] and not node["fault"]]
+        working = self.syncing_nodes(await self.status())
         await asyncio.gather(*(wait(node["control"]) for node in working))
 
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:

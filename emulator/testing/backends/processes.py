@@ -8,6 +8,7 @@ from abc import abstractmethod
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.shutdown import begin_to_stop, stop
@@ -92,7 +93,10 @@ class RealTime(Machines):
         """See ``Machines``."""
 
         async def find() -> str:
-            return str(self.machine(self.nodes[0])["control"])
+            status = self.initial_status
+            if not status["nodes"]:
+                raise PodwireError("the cluster has no running node")
+            return (self.syncing_nodes(status) or status["nodes"])[0]["control"]
 
         return RemoteNetwork(find, "")
 

@@ -11,18 +11,9 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
 from podwire.emulator.host.server_programs import find_server_programs
 from podwire.emulator.testing import default_control_plane
+from podwire.emulator.testing.plugin.header import add_header
 
 OPTION: Final = "--podwire-kubernetes"
-
-
-class _Header:
-    """A plugin that names the control plane at the top of pytest's output."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-
-    def pytest_report_header(self) -> str:
-        return self._text
 
 
 def apply_option(config: pytest.Config) -> None:
@@ -45,4 +36,4 @@ def apply_option(config: pytest.Config) -> None:
         f"podwire: Kubernetes {version} from {directory}; virtual time keeps the built-in control "
         "plane"
     )
-    config.pluginmanager.register(_Header(header))
+    add_header(config, header)

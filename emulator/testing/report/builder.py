@@ -74,9 +74,9 @@ async def begin(
     if shared:
         async with Observation(0).reading("the cluster"), machines.client() as api:
             journal.revision = int((await api.list(NAMESPACES)).resource_version)
-            await asyncio.gather(
-                *(clear(m["control"]) for m in machines_of(await machines.status()))
-            )
+            if not machines.run_id:  # the other users of an attached cluster need its drops
+                status = await machines.status()
+                await asyncio.gather(*(clear(each["control"]) for each in machines_of(status)))
     journal.started_at = cluster_time()
 
 

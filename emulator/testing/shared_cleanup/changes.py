@@ -152,13 +152,3 @@ def _with(target: Object, source: Object, fields: tuple[str, ...]) -> Object:
     """Return a copy of ``target`` in which ``fields`` are as in ``source``, or absent."""
     kept = {name: value for name, value in target.items() if name not in fields}
     return kept | {name: source[name] for name in fields if name in source}
-
-
-def is_built_in(finalizer: str) -> bool:
-    """Whether a finalizer is one that the cluster's own controllers remove."""
-    domain, slash, _ = finalizer.partition("/")
-    if not slash and finalizer in ("kubernetes", "orphan", "foregroundDeletion"):
-        return True
-    return domain in ("kubernetes.io", "batch.kubernetes.io", "service.kubernetes.io") or (
-        finalizer == "customresourcecleanup.apiextensions.k8s.io"
-    )

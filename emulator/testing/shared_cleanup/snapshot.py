@@ -18,6 +18,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.conditions import is_ready
+from podwire.emulator.testing.finalizers import is_built_in
 from podwire.emulator.testing.shared_cleanup import changes
 from podwire.emulator.testing.shared_cleanup.inventory import DEFINITIONS, EMPTY
 from podwire.etcd.client import EtcdClient
@@ -219,7 +220,7 @@ class _Cleanup:
         # A namespace or definition must wait for its contents.
         keeps_built_in = is_patient or stored.resource.plural in CONTAINERS
         names = stored.metadata.get("finalizers") or []
-        if (kept := [n for n in names if keeps_built_in and changes.is_built_in(n)]) != names:
+        if (kept := [n for n in names if keeps_built_in and is_built_in(n)]) != names:
             await self._client.patch(*stored.address, {"metadata": {"finalizers": kept}})
         elif stored.resource.plural == "namespaces":
             names = (stored.obj.get("spec") or {}).get("finalizers") or []

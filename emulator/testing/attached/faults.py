@@ -1,0 +1,108 @@
+"""Injects and heals a run's faults, beside those of the user and of other runs.
+
+A stored fault has the run as its ``owner``.  A machine has at most one fault, and only its process
+or supervisor knows it; ``machine_mark`` shows that it came from a run.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.faults import injector_of, injector_parts, machine_mark
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.faults.injector import Injector, is_of_machine
+from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.testing.attached.entries import FailedMachine, StoredFaults, is_needed
+from podwire.emulator.testing.attached.ledger import Ledger
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from podwire.agents.node.fault_store import Faults
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.net.faults import Fault
+
+
+class RecordingInjector(Injector):
+    """An injector that heals only the faults of its run."""
+
+    def __init__(self, status: ClusterStatus, ledger: Ledger) -> None:
+        super().__init__(status, *injector_parts(status))
+        self._ledger = ledger
+
+    def _owned(self, faults: Iterable[Fault]) -> list[Fault]:
+        return [replace(fault, owner=self._ledger.run) for fault in faults]
+
+    async def add(self, faults: Sequence[Fault], *, replace: bool = False) -> Faults:
+        """See ``Injector``."""
+        if not all(map(is_of_machine, faults)):
+            self._ledger.write(StoredFaults(time.time(), self._ledger.run), "faults")
+        return await super().add(self._owned(faults), replace=replace)
+
+    async def _fail_machine(self, fault: ProcessFault) -> None:
+        key, active = _key(fault), self._failed.get(fault.machine)
+        if active is not None and (key in self._ledger.entries or self._owned([active]) != [fault]):
+            raise UsageError(active.with_remedy())
+        entry = FailedMachine(time.time(), fault.machine, fault.kind, fault.delay_s)
+        self._ledger.write(entry, key)
+        if active is not None:
+            return  # the run shares the fault
+        machine_mark(self._status, fault.machine).touch()
+        try:
+            await super()._fail_machine(fault)
+        except UsageError:
+            # Somebody else may have injected the same fault a moment earlier.
+            if not _is_active(await fetch_status(self._status["name"]), entry):
+                self._ledger.erase(key)
+                raise
+
+    async def heal(self, faults: Iterable[Fault]) -> None:
+        """See ``Injector``."""
+        owned = self._owned(faults)
+        await super().heal(fault for fault in owned if not is_of_machine(fault))
+        keys = [_key(fault) for fault in owned if is_of_machine(fault)]
+        if not keys:
+            return
+        live, _ = Ledger.read_all(self._ledger.path.parent)
+        others = [e for each in live if each.run != self._ledger.run for e in each.entries.values()]
+        ending = {}
+        for key in keys:
+            entry = self._ledger.entries.get(key)
+            if isinstance(entry, FailedMachine) and not is_needed(entry, others):
+                ending[key] = entry
+            else:
+                self._ledger.erase(key)
+        await heal_machines(self._status, ending.values())
+        for key in ending:
+            self._ledger.erase(key)
+
+
+def _key(fault: ProcessFault) -> str:
+    return f"machine-{fault.machine}"
+
+
+def _fault_of(entry: FailedMachine) -> ProcessFault:
+    return ProcessFault(entry.kind, entry.machine, delay_s=entry.delay_s)
+
+
+def _is_active(status: ClusterStatus, entry: FailedMachine) -> bool:
+    return _fault_of(entry) in injector_of(status).faults()
+
+
+async def heal_machines(status: ClusterStatus, entries: Iterable[FailedMachine]) -> None:
+    """Heal machines together, except those whose fault has ended or is the user's."""
+    faults = {
+        _fault_of(entry)
+        for entry in entries
+        if _is_active(status, entry) and machine_mark(status, entry.machine).exists()
+    }
+    await injector_of(status).heal(faults)
+
+
+async def heal_stored(status: ClusterStatus, entry: StoredFaults) -> None:
+    """Heal the faults of links and programs that a run has left."""
+    injector = injector_of(status)
+    await injector.heal(fault for fault in injector.faults() if fault.owner == entry.owner)

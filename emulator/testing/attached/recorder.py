@@ -1,0 +1,208 @@
+"""Writes a run's requests to the API server into its ledger, before they take effect."""
+
+from __future__ import annotations
+
+import json
+import time
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.kube.client.meta import controller_of, uid_of
+from podwire.emulator.kube.client.rest import RawResponse, RestClient
+from podwire.emulator.testing.attached.entries import Created, Edited
+from podwire.emulator.testing.attached.ledger import exclusive_turn
+from podwire.emulator.testing.attached.reading import read
+from podwire.emulator.testing.attached.requests import metadata_in, write_of
+from podwire.emulator.testing.objects import Objects
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.testing.attached.ledger import Ledger
+    from podwire.emulator.testing.attached.requests import Write
+
+    # Sends the request, with additional query parameters.
+    Send = Callable[[Mapping[str, str]], Awaitable[RawResponse]]
+
+MAX_OWNER_DEPTH: Final = 8
+_DRY_RUN: Final = {"dryRun": "All"}
+
+
+class Recorder:
+    """Records writes; ``reader`` is an administrator's client.  An object's key is its UID."""
+
+    def __init__(self, ledger: Ledger, reader: RestClient) -> None:
+        self._ledger = ledger
+        self._reader = reader
+        self._objects = Objects(reader)
+
+    async def owns(self, obj: Object, depth: int = MAX_OWNER_DEPTH) -> bool:
+        """Return whether the run has created an object, or a direct or indirect owner of it."""
+        references = obj["metadata"].get("ownerReferences") or ()
+        if any(self._has_created(each["uid"]) for each in (obj["metadata"], *references)):
+            return True
+        for reference in references if depth else ():
+            try:
+                resource = (await self._objects.kind_of(reference)).resource
+            except UsageError:
+                continue  # the owner's kind no longer exists
+            collection = resource.path(namespace_of(obj) if resource.namespaced else "")
+            for owner in await read(self._reader, collection, reference["name"]):
+                if uid_of(owner) == reference["uid"] and await self.owns(owner, depth - 1):
+                    return True
+        return False
+
+    def _has_created(self, uid: str) -> bool:
+        return isinstance(self._ledger.entries.get(uid), Created)
+
+    async def record(
+        self, write: Write, query: Mapping[str, str], body: bytes | None, send: Send
+    ) -> RawResponse:
+        """Send a write and return its response, unless it would delete somebody else's object."""
+        if write.verb == "delete":
+            return await self._delete(write, query, send)
+        name, prefix = write.name, ""
+        if write.verb == "create":
+            name, prefix = await _new_name(body, send)
+        existing = await read(self._reader, write.collection, name) if name else []
+        if existing and write.verb != "create" and uid_of(existing[0]) not in self._ledger.entries:
+            existing = await self._reserve(write)
+        if not existing:
+            return await self._create(
+                Created(time.time(), write.collection, name, prefix=prefix), send
+            )
+        known = self._ledger.entries.get(uid_of(existing[0]))
+        if write.verb != "create" and isinstance(known, Edited):
+            return await self._edit(write, known, existing[0], send)
+        return self._confirmed(write.collection, await send({}))
+
+    async def _reserve(self, write: Write) -> list[Object]:
+        """Read somebody else's object again, and keep other runs from deleting it."""
+        async with exclusive_turn(self._ledger.path.parent):
+            existing = await read(self._reader, write.collection, write.name)
+            for obj in existing:
+                self._share(write.collection, obj["metadata"])
+        return existing
+
+    def _share(self, collection: str, metadata: Object) -> None:
+        """Record that the run uses an object, which it has not changed yet."""
+        name, uid, managers = metadata["name"], metadata["uid"], metadata.get("managedFields") or ()
+        if uid not in self._ledger.entries:
+            self._ledger.write(Edited(time.time(), collection, name, uid, {}, {}, managers), uid)
+
+    async def _create(self, intent: Created, send: Send) -> RawResponse:
+        # The intent stays if the outcome is unknown, as after a cancellation.
+        key = self._ledger.write(intent)
+        try:
+            response = await send({})
+        except ApiUnreachableError as error:
+            if not error.sent:
+                self._ledger.erase(key)
+            raise
+        self._confirmed(intent.collection, response)
+        if response.status == 200 and "uid" in (metadata := metadata_in(response.body)):
+            self._share(intent.collection, metadata)  # another run has created it a moment earlier
+        if response.status < 500:
+            self._ledger.erase(key)
+        return response
+
+    def _confirmed(self, collection: str, response: RawResponse) -> RawResponse:
+        """Record the object of a response that reports its creation."""
+        if response.status == 201 and "uid" in (metadata := metadata_in(response.body)):
+            entry = Created(time.time(), collection, metadata["name"], metadata["uid"])
+            self._ledger.write(entry, entry.uid)
+        return response
+
+    async def _edit(self, write: Write, known: Edited, before: Object, send: Send) -> RawResponse:
+        def note(response: RawResponse) -> None:
+            after = json.loads(response.body) if response.status == 200 else before
+            if write.verb == "scale" and response.status == 200:
+                replicas = dig(after, "spec", "replicas") or 0
+                after = before | {"spec": before["spec"] | {"replicas": replicas}}
+            self._ledger.write(known.followed_by(before, after), known.uid)
+
+        # Only the API server knows what a patch will do, and this process may not live to see it.
+        note(await send(_DRY_RUN))
+        response = await send({})
+        if response.status < 500:
+            note(response)
+        return self._confirmed(write.collection, response)
+
+    async def _delete(self, write: Write, query: Mapping[str, str], send: Send) -> RawResponse:
+        selectors = {key: query[key] for key in ("labelSelector", "fieldSelector") if key in query}
+        doomed = await read(self._reader, write.collection, write.name, selectors)
+        for obj in doomed:
+            # A controller replaces its objects, so deleting one is a fault and not a loss.
+            if controller_of(obj) is None and not await self.owns(obj):
+                plural = write.collection.rpartition("/")[2]
+                return failure(
+                    403,
+                    "Forbidden",
+                    f"{plural}/{name_of(obj)} was not created by this attached run, which deletes "
+                    "only its own objects; use another name, or delete it with 'podwire kubectl'",
+                )
+        response = await send({})
+        if response.status < 400:
+            left = await read(self._reader, write.collection, write.name, selectors)
+            for obj in doomed:
+                # The cleanup still has to remove the pods of a workload.
+                if uid_of(obj) not in map(uid_of, left) and not dig(obj, "spec", "template"):
+                    self._ledger.erase(uid_of(obj))
+        return response
+
+
+async def _new_name(body: bytes | None, send: Send) -> tuple[str, str]:
+    """Return the name of the object that a request creates, or else its ``generateName``."""
+    if metadata := metadata_in(body):
+        return str(metadata.get("name") or ""), str(metadata.get("generateName") or "")
+    # The API server decodes protobuf and YAML.
+    metadata = metadata_in((await send(_DRY_RUN)).body)
+    prefix = metadata.get("generateName", "")
+    return "" if prefix else metadata.get("name", ""), prefix
+
+
+def failure(code: int, reason: str, message: str) -> RawResponse:
+    """Return a response with a failure Status, as the API server would."""
+    status = {"apiVersion": "v1", "kind": "Status", "metadata": {}, "status": "Failure"}
+    body = json.dumps({**status, "message": message, "reason": reason, "code": code})
+    return RawResponse(code, {"Content-Type": "application/json"}, body.encode())
+
+
+class RecordingClient(RestClient):
+    """An administrator's client whose writes are recorded."""
+
+    def __init__(self, config: KubeConfig, ledger: Ledger) -> None:
+        super().__init__(config, user_agent="podwire-test")
+        # With one limit of concurrent requests, writes could take all places from their own reads.
+        self._reader = RestClient(config, user_agent="podwire-test")
+        self._recorder = Recorder(ledger, self._reader)
+
+    async def close(self) -> None:
+        """See ``RestClient``."""
+        await self._reader.close()
+        await super().close()
+
+    async def _once(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, str] | None,
+        data: bytes | None,
+        headers: Mapping[str, str] | None,
+    ) -> RawResponse:
+        once, query = super()._once, {**(params or {})}
+
+        async def send(extra: Mapping[str, str]) -> RawResponse:
+            if not extra:
+                return await once(method, path, params, data, headers)
+            # The reader does not repeat the API server's warnings.
+            trial = {**query, **extra}
+            return await self._reader.raw(method, path, params=trial, body=data, headers=headers)
+
+        if (write := write_of(method, path, query)) is None:
+            return await send({})
+        return await self._recorder.record(write, query, data, send)

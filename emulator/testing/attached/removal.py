@@ -1,0 +1,152 @@
+"""Deletes the objects that a run has created, and restores those that it has edited."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.faults.disruptions import workload_of
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json, name_of
+from podwire.emulator.kube.client.meta import created_at, is_deleting, uid_of
+from podwire.emulator.kube.client.responses import status_error
+from podwire.emulator.kube.client.rest import PATCH_TYPES
+from podwire.emulator.net.faults import Target
+from podwire.emulator.testing.attached.entries import DEFINITIONS, NAMESPACES, editable
+from podwire.emulator.testing.attached.reading import read
+from podwire.emulator.testing.finalizers import is_built_in
+from podwire.emulator.testing.objects import Objects
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.testing.attached.entries import Created, Edited
+
+POLL_S: Final = 0.05
+# How long controllers get to remove their finalizers; a test's controller has ended with it.
+FINALIZERS_S: Final = 5.0
+_PODS: Final = "/api/v1/namespaces/{}/pods"
+# The collection of a workload's dependents, to which the garbage collector grants a grace period.
+_DEPENDENTS: Final = {
+    "deployments": "/apis/apps/v1/namespaces/{}/replicasets",
+    "cronjobs": "/apis/batch/v1/namespaces/{}/jobs",
+    **dict.fromkeys(("replicasets", "statefulsets", "daemonsets", "jobs"), _PODS),
+}
+# What the cluster and its controllers put into a namespace, without an owner.
+_AUTOMATIC: Final = re.compile(
+    r"serviceaccounts/default|configmaps/kube-root-ca\.crt|(events|endpoints|leases)/.*"
+)
+
+
+class KeptError(PodwireError):
+    """An object stays for good, because deleting it would delete somebody else's."""
+
+
+async def restore(client: RestClient, entry: Edited) -> None:
+    """Undo a run's edits, unless the object is gone."""
+    path = f"{entry.collection}/{entry.name}"
+    while current := await _find(client, entry.collection, entry.name, entry.uid):
+        restored = entry.undone(current)
+        if restored != current and not await _send(client, "PUT", path, restored):
+            continue
+        # Otherwise the owner's next server-side apply would conflict with the run's.
+        if entry.managers and editable(restored) == entry.before:
+            await _send(client, "PATCH", path, {"metadata": {"managedFields": entry.managers}})
+        return
+
+
+async def remove(client: RestClient, entry: Created) -> None:
+    """Delete a run's object and its pods, and wait until their names are free."""
+    obj = entry.find(await read(client, entry.collection, entry.name))
+    if obj is None:
+        await _remove_dependents(client, entry.collection, entry.name, entry.uid)
+        return
+    is_container = entry.collection in (NAMESPACES, DEFINITIONS) and not is_deleting(obj)
+    if is_container and (other := await _foreign_content(client, entry)):
+        raise KeptError(f"that would delete {other}, which the run did not create")
+    await _delete(client, entry.collection, obj)
+    await _remove_claims(client, obj)
+
+
+async def _delete(client: RestClient, collection: str, obj: Object) -> None:
+    name, uid = name_of(obj), uid_of(obj)
+    options = {
+        "gracePeriodSeconds": 0,
+        "propagationPolicy": "Background",
+        "preconditions": {"uid": uid},
+    }
+    await _send(client, "DELETE", f"{collection}/{name}", options)
+    now = asyncio.get_running_loop().time
+    patient_until = now() + FINALIZERS_S
+    while current := await _find(client, collection, name, uid):
+        finalizers = current["metadata"].get("finalizers") or []
+        kept = [*filter(is_built_in, finalizers)]
+        if kept != finalizers and now() > patient_until:
+            patch = {"metadata": {"uid": uid, "finalizers": kept}}
+            await _send(client, "PATCH", f"{collection}/{name}", patch)
+        await asyncio.sleep(POLL_S)
+    await _remove_dependents(client, collection, name, uid)
+
+
+async def _remove_dependents(client: RestClient, collection: str, name: str, uid: str) -> None:
+    """Delete what a deleted workload has left, without a grace period."""
+    *_, namespace, plural = collection.split("/")
+    if plural not in _DEPENDENTS:
+        return
+    below, pods = _DEPENDENTS[plural].format(namespace), _PODS.format(namespace)
+    for obj in await read(client, below):
+        if _owners(obj) == {uid}:
+            await _delete(client, below, obj)
+    if plural == "deployments":
+        # The garbage collector may have deleted a ReplicaSet first.
+        workload = Target("deployment", name, namespace)
+        candidates = [pod for pod in await read(client, pods) if workload_of(pod) == workload]
+        existing = {*map(uid_of, await read(client, below))}
+        for pod in candidates:
+            if existing.isdisjoint(_owners(pod)):
+                await _delete(client, pods, pod)
+
+
+def _owners(obj: Object) -> set[str]:
+    return {each["uid"] for each in obj["metadata"].get("ownerReferences") or ()}
+
+
+async def _remove_claims(client: RestClient, obj: Object) -> None:
+    """Delete the claims that a StatefulSet has created, which have no owner."""
+    if obj.get("kind") != "StatefulSet":
+        return
+    collection = f"/api/v1/namespaces/{obj['metadata']['namespace']}/persistentvolumeclaims"
+    for template in dig(obj, "spec", "volumeClaimTemplates") or ():
+        pattern = re.escape(f"{name_of(template)}-{name_of(obj)}-") + "[0-9]+"
+        for claim in await read(client, collection):
+            if re.fullmatch(pattern, name_of(claim)) and created_at(claim) >= created_at(obj):
+                await _delete(client, collection, claim)
+
+
+async def _foreign_content(client: RestClient, entry: Created) -> str:
+    """Name an object that is left in a namespace, or of a definition; "" if there is none."""
+    for kind in await Objects(client).discover():
+        resource = kind.resource
+        is_inside = entry.collection == NAMESPACES and resource.namespaced
+        collection = resource.path(entry.name if is_inside else "")
+        if not ({"list", "delete"} <= kind.verbs and entry.contains(collection)):
+            continue
+        for obj in await read(client, collection):
+            name = f"{resource.plural}/{name_of(obj)}"
+            if not (_owners(obj) or is_deleting(obj) or _AUTOMATIC.fullmatch(name)):
+                return name
+    return ""
+
+
+async def _find(client: RestClient, collection: str, name: str, uid: str) -> Object | None:
+    return next((obj for obj in await read(client, collection, name) if uid_of(obj) == uid), None)
+
+
+async def _send(client: RestClient, method: str, path: str, body: Object) -> bool:
+    """Send a write; return False if the object has changed or disappeared meanwhile."""
+    headers = {"Content-Type": PATCH_TYPES["merge"] if method == "PATCH" else "application/json"}
+    response = await client.raw(method, path, body=dump_json(body), headers=headers)
+    if response.status >= 400 and response.status not in (404, 409):
+        raise status_error(response.status, response.body, response.headers)
+    return response.status < 400

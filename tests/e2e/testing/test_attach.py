@@ -1,0 +1,344 @@
+"""``Cluster.attach`` and ``--podwire-attach``, beside a user who has applied hello.yaml."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from aiohttp import web
+
+import podwire
+from podwire import ApiError, Cluster, SyncCluster, UsageError
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
+from tests.support.harness import Podwire, wait_for
+from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.upstream import server_directory
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough("supervised", "real")]
+
+HELLO = Path(__file__).parents[3] / "examples/hello.yaml"
+KINDS = ("pods", "services", "configmaps", "deployments", "replicasets", "namespaces")
+KILLED = """
+import asyncio, os, signal, sys
+from aiohttp import web
+import podwire
+
+async def main():
+    async with (
+        podwire.Cluster.attach(sys.argv[1]) as cluster,
+        cluster.serve(web.Application, name="shop", port=80, kind="Deployment"),
+    ):
+        await cluster.exec("node-0", "kubectl", "label", "service/web", "edited=yes")
+        async with (
+            cluster.sysctl("node-0", "net.netfilter.nf_conntrack_max", 4321),
+            cluster.impair("node-0", "node-1", delay="1ms"),
+            cluster.cut("client", "web"),
+            cluster.slow("node-1", delay=0.01),
+            cluster.hang("etcd"),
+        ):
+            os.kill(os.getpid(), signal.SIGKILL)
+
+asyncio.run(main())
+"""
+SUITE = """
+import pytest
+
+NEW = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "of-a-test"}}
+
+@pytest.mark.podwire(nodes=2, network="flannel")
+async def test_matching(podwire_cluster):
+    await podwire_cluster.apply(NEW)
+
+async def test_shared(podwire_shared):
+    await podwire_shared.get("pod/web")
+    with pytest.raises(Exception, match="not found"):
+        await podwire_shared.get("configmap/of-a-test")
+
+async def test_failing(podwire_cluster):
+    async with podwire_cluster.impair("node-0", delay="1ms"):
+        assert False
+
+@pytest.mark.podwire(network="calico")
+def test_other_network(podwire_cluster): ...
+
+@pytest.mark.podwire(time="virtual")
+async def test_virtual(podwire_cluster): ...
+
+@pytest.mark.podwire(explore=3)
+async def test_search(podwire_cluster): ...
+"""
+
+
+class User(Podwire):
+    """The person who has started the cluster."""
+
+    terminals: Terminals | None = None
+
+    def start_in_terminals(self) -> None:
+        self.terminals = Terminals(self)
+        self.etcd = f"http://{block()}.{os.getpid() % 250}.83:2379"
+        self.terminals.role("etcd", "etcd", *etcd_flags(self.home / "etcd-data", self.etcd))
+        options = ("--cluster", self.name, "--etcd-endpoints", self.etcd)
+        self.terminals.role("controlplane", "controlplane", *options)
+        self.add_node("node-0")
+        self.add_node("node-1")
+        wait_for("the components", lambda: is_up(self))
+
+    def add_node(self, name: str) -> None:
+        if self.terminals is None:
+            self.run([sys.executable, "-m", "podwire", "nodes", "add", "--name", self.name, name])
+        else:
+            options = ("--cluster", self.name, "--etcd-endpoints", self.etcd)
+            self.terminals.role(name, "node", "--name", name, *options)
+
+    def objects(self) -> dict[str, Any]:
+        return {
+            f"{kind}/{obj['metadata']['name']}": (
+                obj["metadata"]["uid"],
+                obj["metadata"].get("labels"),
+                obj.get("spec") or obj.get("data"),
+            )
+            for kind in KINDS
+            for obj in self.get(kind)["items"]
+        }
+
+    def pytest(self, directory: Path, *options: str) -> str:
+        argv = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", str(directory)]
+        done = self.run([*argv, "-p", "podwire.pytest_plugin", *options], check=False)
+        return done.out + done.err
+
+
+@pytest.fixture(scope="module", params=["terminals", "supervised", "real"])
+def running(request: pytest.FixtureRequest, home: Path) -> Iterator[User]:
+    user = User(home, name_with_free_block(f"attach-{request.param}"))
+    user.dns = True
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(pytest.MonkeyPatch.context()).setenv("PODWIRE_HOME", str(home))
+        if request.param == "terminals":
+            stack.callback(lambda: user.terminals and user.terminals.close())
+            user.start_in_terminals()
+        else:
+            real = ["--kubernetes", str(server_directory())] if request.param == "real" else []
+            user.podwire("up", "--nodes=2", "--detach", "--with-parent", *real)
+            stack.callback(user.podwire, "down")
+        user.env["KUBECONFIG"] = user.podwire("kubeconfig").out.strip()
+        user.kubectl("apply", "-f", str(HELLO))
+        user.kubectl("wait", "--for=condition=Ready", "pod/client", "--timeout=60s")
+        yield user
+
+
+@pytest.fixture
+def user(running: User) -> Iterator[User]:
+    """The user, who finds the cluster after each test as it was before."""
+    before = running.objects()
+    yield running
+    assert running.objects() == before
+    assert not running.status()["cuts"]
+    assert not [*(running.home / running.name / "attached").glob("run-*")]
+
+
+def config_map(name: str, **data: str) -> dict[str, Any]:
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}
+
+
+def shop() -> web.Application:
+    async def index(_: web.Request) -> web.Response:
+        return web.Response(text="open")
+
+    app = web.Application()
+    app.router.add_get("/", index)
+    return app
+
+
+async def faults_of(cluster: Cluster) -> list[str]:
+    return sorted(str(each.fault) for each in (await cluster.topology()).faults)
+
+
+async def until_shop_responds(cluster: Cluster) -> None:
+    async with asyncio.timeout(60):
+        while (await cluster.exec("client", "curl", "-sm1", "http://shop")).stdout != "open":
+            await asyncio.sleep(0.1)
+
+
+async def test_programs_run_beside_the_users_pods_of_the_same_names(user: User) -> None:
+    async with Cluster.attach(user.name) as cluster:
+        with pytest.raises(UsageError, match=r"'web' is in use .* by pod/web"):
+            await cluster.serve(shop, name="web", port=80, replicas=2).__aenter__()
+        with pytest.raises(UsageError, match=r"pod/client already exists .* not on node-1"):
+            await cluster.session(pod="client", node="node-1").__aenter__()
+        async with (
+            cluster.serve(shop, name="shop", port=80, node="node-0"),
+            cluster.session(node="node-1") as http,
+            cluster.capture("node-1") as packets,
+            http.get("http://shop/") as response,
+        ):
+            assert await response.text() == "open"
+            assert any(name.startswith("pods/client-") for name in user.objects())
+            assert (await cluster.trace("client", "shop:80")).delivered
+        assert packets
+
+
+async def test_objects_of_all_clients_are_removed_but_not_the_users_new_ones(user: User) -> None:
+    async with Cluster.attach(user.name) as cluster:
+        own = f"--kubeconfig={cluster.kubeconfig}"
+        await cluster.apply([config_map("applied"), config_map("replaced")])
+        await cluster.apply(config_map("") | {"metadata": {"generateName": "generated-"}})
+        user.kubectl(own, "create", "deployment", "by-kubectl", "--image=nginx")
+        user.kubectl(own, "rollout", "status", "deployment/by-kubectl")
+        assert user.kubectl(own, "exec", "client", "--", "echo", "hi").out == "hi\n"
+        built_in = [sys.executable, "-m", "podwire", "kubectl", "--name", user.name, "--builtin"]
+        user.run(["env", f"KUBECONFIG={cluster.kubeconfig}", *built_in, "create", "ns", "built-in"])
+        manifest = str(config_map("on-a-node"))
+        done = await cluster.exec("node-0", "kubectl", "create", "-f", "-", stdin=f"#\n{manifest}")
+        assert done.stdout == "configmap/on-a-node created\n", done
+        assert (await cluster.exec("node-0", "kubectl", "get", "cm", "none")).exit_code == 1
+        user.kubectl("delete", "configmap", "replaced")
+        user.kubectl("create", "configmap", "replaced")
+    user.kubectl("delete", "configmap", "replaced")
+
+
+async def test_the_kubeconfig_grants_nothing_without_its_token(user: User) -> None:
+    async with Cluster.attach(user.name) as cluster:
+        config = KubeConfig.from_file(cluster.kubeconfig)
+        for token in ("", "mistyped"):
+            async with RestClient(KubeConfig(config.server, config.ca_pem, token)) as client:
+                for method in ("GET", "DELETE"):
+                    response = await client.raw(method, "/api/v1/namespaces/default/pods/web")
+                    assert response.status in (401, 403)
+                    assert b"attached run" not in response.body
+
+
+async def test_edits_of_the_users_objects_are_undone_and_deletions_rejected(user: User) -> None:
+    user.kubectl("create", "configmap", "settings", "--from-literal=a=1", "--from-literal=b=1")
+    user.kubectl("create", "deployment", "idle", "--image=nginx", "--replicas=0")
+    async with Cluster.attach(user.name) as cluster:
+        own = f"--kubeconfig={cluster.kubeconfig}"
+        await cluster.apply(HELLO)
+        await cluster.apply(config_map("settings", a="test", b="test", c="test"))
+        user.kubectl("patch", "configmap", "settings", "-p", '{"data": {"b": "user"}}')
+        user.kubectl(own, "scale", "deployment/idle", "--replicas=1")
+        with pytest.raises(ApiError, match="services/web was not created by this attached run"):
+            await cluster.delete("service/web")
+        everything = "--raw=/api/v1/namespaces/default/pods"
+        assert "attached run" in user.kubectl(own, "delete", everything, check=False).err
+    assert user.get("configmap", "settings")["data"] == {"a": "1", "b": "user"}
+    assert user.get("deployment", "idle")["spec"]["replicas"] == 0
+    user.kubectl("delete", "configmap/settings", "deployment/idle", "--cascade=foreground")
+
+
+async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: User) -> None:
+    cluster = Cluster.attach(user.name).start()
+    await cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "lab"}})
+    user.kubectl("create", "configmap", "notes", "-n", "lab")
+    with pytest.warns(RuntimeWarning, match="namespaces/lab: that would delete configmaps/notes"):
+        await cluster.__aexit__()
+    user.kubectl("get", "configmap", "notes", "-n", "lab")
+    user.kubectl("delete", "namespace", "lab")
+
+
+async def test_what_two_runs_share_stays_until_both_have_ended(user: User) -> None:
+    async with Cluster.attach(user.name) as second:
+        async with contextlib.AsyncExitStack() as stack:
+            async with Cluster.attach(user.name) as first, first.slow("node-1", delay=0.01):
+                await first.apply(config_map("common"))
+                await second.apply([config_map("common"), config_map("private")])
+                await stack.enter_async_context(second.slow("node-1", delay=0.01))
+                await stack.enter_async_context(second.impair("node-0", delay="1ms"))
+            assert {"configmaps/common", "configmaps/private"} <= user.objects().keys()
+            assert len(await faults_of(second)) == 2
+        assert await faults_of(second) == []
+
+
+async def test_the_users_faults_stay_although_the_test_had_the_same(user: User) -> None:
+    user.podwire("slow", "node-1", "--delay=10ms")
+    user.podwire("impair", "node-0", "--delay=1ms")
+    async with (
+        Cluster.attach(user.name) as cluster,
+        cluster.slow("node-1", delay=0.01),
+        cluster.impair("node-0", delay="1ms"),
+        cluster.cut("client", "web"),
+    ):
+        user.podwire("cut", "client", "web")
+    async with cluster:
+        assert len(await faults_of(cluster)) == 3
+    user.podwire("heal")
+
+
+async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:
+    assert user.run([sys.executable, "-c", KILLED, user.name], check=False).code == -signal.SIGKILL
+    # The user replaces two of its faults by equal ones.
+    user.podwire("heal", "node-1")
+    user.podwire("slow", "node-1", "--delay=10ms")
+    user.podwire("impair", "node-0", "node-1", "--delay=1ms")
+    async with Cluster.attach(user.name) as cluster:
+        assert await faults_of(cluster) == [
+            "node-0 ↔ node-1 delays packets by 1 ms",
+            "node-1 is slow: it pauses for 0.01 s at a time",
+        ]
+        user.podwire("heal")
+        assert "4321" not in user.node("node-0", "sysctl", "net.netfilter.nf_conntrack_max").out
+        async with cluster.serve(shop, name="shop", port=80, kind="Deployment"):
+            await until_shop_responds(cluster)
+
+
+def test_pytest_runs_the_tests_that_the_cluster_can_serve(user: User, tmp_path: Path) -> None:
+    (tmp_path / "test_suite.py").write_text(SUITE)
+    output = user.pytest(tmp_path, f"--podwire-attach={user.name}")
+    assert "1 failed, 2 passed, 3 errors" in output, output
+    assert "node-0 ↔ all others delays packets by 1 ms" in output
+    assert "network='calico': it has network='flannel'" in output
+    assert 'cannot run a test with time="virtual"' in output
+    assert "cannot run a test with explore" in output
+    output = user.pytest(tmp_path, "--podwire-attach=other")
+    assert output.count(f"it is not running (running in {user.home}: {user.name})") == 1
+    output = user.pytest(tmp_path, f"--podwire-attach={user.name}", "--podwire-explore=2")
+    assert "cannot be combined with --podwire-explore" in output
+
+
+def test_synchronous_code_attaches_but_virtual_time_does_not(user: User) -> None:
+    with SyncCluster.attach(user.name) as cluster:
+        cluster.apply(config_map("synchronous"))
+        assert cluster.request("http://web/").status == 200
+    with pytest.raises(UsageError, match=r"begin_to_stop\(\) does not apply"):
+        Cluster.attach(user.name).begin_to_stop()
+    with pytest.raises(UsageError, match="needs real time"):
+        podwire.run(Cluster.attach(user.name).__aenter__, time="virtual")
+
+
+# The last test, because its node stays.
+async def test_a_service_on_a_new_node_survives_a_crash_until_it_is_cancelled(user: User) -> None:
+    async def service() -> None:
+        async with (
+            Cluster.attach(user.name) as own,
+            own.serve(shop, name="shop", port=80, node="node-2"),
+        ):
+            is_serving.set()
+            await asyncio.Event().wait()
+
+    async with Cluster.attach(user.name) as cluster, asyncio.timeout(120):
+        events, is_serving = cluster.events(), asyncio.Event()
+        await anext(events)
+        user.add_node("node-2")
+        await cluster.wait("node/node-2")
+        assert cluster.nodes == ("node-0", "node-1", "node-2")
+        async with asyncio.TaskGroup() as tasks:
+            serving = tasks.create_task(service())
+            await is_serving.wait()
+            async with cluster.crash("node-2"):
+                while "crash" not in repr(await anext(events)):
+                    pass
+            await until_shop_responds(cluster)
+            serving.cancel()
+    async with asyncio.timeout(60):
+        async for _ in events:
+            pass

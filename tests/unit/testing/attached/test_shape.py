@@ -1,0 +1,34 @@
+"""Whether a running cluster satisfies the arguments of a test's marker."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from podwire.emulator.cluster.spec.options import ClusterOptions
+from podwire.emulator.testing.attached.shape import mismatches
+
+STATUS = {"name": "demo", "nodes": [{}, {}], "network": "calico", "controlplane": {}}
+STARTED = ClusterOptions(name="demo", nodes=2, network="calico", rbac=True)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "expected"),
+    [
+        ({"nodes": 2, "network": "calico", "kubernetes": "", "era": "modern"}, []),
+        ({"text": "network: calico\nrbac: true\n", "nodes": 2}, []),
+        ({"nodes": 1}, ["nodes=1: it has nodes=2"]),
+        ({"dns": False}, ["dns=False: it has dns=True"]),
+        ({"rbac": False}, ["rbac=False: it has rbac=True"]),
+        ({"text": "nodes: 2\nrbac: true\n"}, ["the cluster file: it differs in network"]),
+        ({"zones": 2}, ["zones=2: it differs in nodes, zones"]),
+    ],
+)
+def test_each_difference_is_named(wanted: dict[str, Any], expected: list[str]) -> None:
+    assert mismatches(wanted, STATUS, True, STARTED) == expected
+
+
+def test_an_argument_that_cannot_be_checked_is_not_ignored() -> None:
+    (problem,) = mismatches({"nodes": 2, "rbac": True}, STATUS, True, None)
+    assert problem.startswith("rbac=True: for separately started components, only name, nodes")
