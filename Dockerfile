@@ -2,10 +2,11 @@
 #
 #   docker build -t podwire .
 #
-# BASE may be any image with Python 3.11 or newer and the venv module.
+# BASE may be any image with Python 3.11 or newer, the venv module and glibc 2.28 or newer.  Alpine
+# does not work, because google-re2 has no wheel for musl.
 #
 # The packet path is compiled to C.  If BASE has no C compiler, the build stage installs one with
-# apt-get, apk or dnf.  --build-arg PACKET_PATH=pure needs none, and gives a slower image; it is
+# apt-get or dnf.  --build-arg PACKET_PATH=pure needs none, and gives a slower image; it is
 # the default of compose.yaml.  --build-arg MYPYC_OPT_LEVEL=0 compiles faster, to slower code.
 #
 # To use a private package index, pass pip's variables: --build-arg PIP_INDEX_URL=https://...,
@@ -44,8 +45,6 @@ RUN case "$PACKET_PATH" in \
     if command -v apt-get >/dev/null; then \
       apt="apt-get -qq ${ca:+-o Acquire::https::CaInfo=$ca}"; \
       $apt update && DEBIAN_FRONTEND=noninteractive $apt install -y --no-install-recommends gcc libc6-dev $headers; \
-    elif command -v apk >/dev/null; then \
-      env ${ca:+SSL_CERT_FILE=$ca} apk add --no-cache gcc musl-dev $headers; \
     elif dnf=$(command -v dnf || command -v microdnf); then \
       "$dnf" install -y ${ca:+--setopt=sslcacert=$ca} gcc ${headers:+python3-devel}; \
     fi; \

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 import sys
 from typing import TYPE_CHECKING
@@ -16,15 +15,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LINES = (ROOT / "Dockerfile").read_text().replace("\\\n", "").splitlines()
-MANAGERS = ("apt-get", "apk", "dnf", "microdnf")
+MANAGERS = ("apt-get", "dnf", "microdnf")
 
 
 def run_step(base: Path, packet_path: str, **programs: str) -> subprocess.CompletedProcess[str]:
-    """Run the step with only Python, env and these shell scripts on the PATH."""
+    """Run the step with only Python and these shell scripts on the PATH."""
     for name, script in {"python3": f'exec {sys.executable} "$@"', **programs}.items():
         (base / name).write_text(f"#!/bin/sh\n{script}\n")
         (base / name).chmod(0o755)
-    (base / "env").symlink_to(shutil.which("env"))
     (step,) = (line.removeprefix("RUN ") for line in LINES if "can_compile" in line)
     env = {"PATH": str(base), "PACKET_PATH": packet_path}
     return subprocess.run(
@@ -46,14 +44,14 @@ def test_the_package_manager_installs_the_compiler_and_trusts_the_private_ca(
     tmp_path: Path, manager: str
 ) -> None:
     (tmp_path / "authorities.pem").touch()
-    programs = {manager: 'echo "$SSL_CERT_FILE $*" >installed', "cc": "[ -e installed ]"}
+    programs = {manager: 'echo "$*" >installed', "cc": "[ -e installed ]"}
     assert run_step(tmp_path, "compiled", **programs).returncode == 0
     assert re.search(r"/authorities\.pem .*gcc", (tmp_path / "installed").read_text())
 
 
 @pytest.mark.parametrize(("packet_path", "cc"), [("pure", "exit 1"), ("compiled", "exit 0")])
 def test_nothing_is_installed_needlessly(tmp_path: Path, packet_path: str, cc: str) -> None:
-    assert run_step(tmp_path, packet_path, cc=cc, apk=": >installed").returncode == 0
+    assert run_step(tmp_path, packet_path, cc=cc, dnf=": >installed").returncode == 0
     assert not (tmp_path / "installed").exists()
 
 
