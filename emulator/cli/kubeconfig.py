@@ -50,4 +50,6 @@ def _with_server(text: str, server: str) -> str:
     document = yaml.safe_load(text)
     for entry in document["clusters"]:
         entry["cluster"]["server"] = server
+        # The certificate cannot list the addresses from which a port is forwarded.
+        entry["cluster"]["tls-server-name"] = "kubernetes"
     return yaml.safe_dump(document, sort_keys=False)

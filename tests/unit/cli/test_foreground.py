@@ -106,7 +106,9 @@ def test_kubeconfig_is_printed_for_another_address(
         "clusters:\n- name: podwire\n  cluster:\n    server: https://10.10.64.101:6443\n"
     )
     assert main(["kubeconfig", "--raw", "--server", "https://127.0.0.1:6443"]) == 0
-    assert "server: https://127.0.0.1:6443\n" in capsys.readouterr().out
+    printed = capsys.readouterr().out
+    assert "server: https://127.0.0.1:6443\n" in printed
+    assert "tls-server-name: kubernetes\n" in printed
     assert main(["kubeconfig"]) == 0
     assert capsys.readouterr().out == f"{path}\n"
     assert "10.10.64.101" in path.read_text()
