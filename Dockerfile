@@ -1,6 +1,7 @@
 # One image for all cluster components; the command selects the component (see compose.yaml).
 #
 #   docker build -t podwire .
+#   docker build -t podwire-tests --target tests .    # the same with pytest
 #
 # BASE may be any image with Python 3.11 or newer, the venv module and glibc 2.28 or newer.  Alpine
 # does not work, because google-re2 has no wheel for musl.
@@ -66,8 +67,7 @@ RUN if [ "$PACKET_PATH" = compiled ]; then export HATCH_BUILD_HOOK_ENABLE_CUSTOM
  && tools/bin/python -m hatchling build -t wheel -d dist \
  && venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-index dist/*.whl
 
-FROM ${BASE}
-COPY --from=build /opt/podwire/venv /opt/podwire/venv
+FROM ${BASE} AS unprivileged
 RUN install -d -o 65534 -g 65534 -m 700 /var/lib/podwire /var/lib/etcd
 ENV PATH=/opt/podwire/venv/bin:$PATH \
     PODWIRE_HOME=/var/lib/podwire \
@@ -75,5 +75,29 @@ ENV PATH=/opt/podwire/venv/bin:$PATH \
     PYTHONUNBUFFERED=1 \
     PYTHONDONTWRITEBYTECODE=1
 USER 65534:65534
+
+FROM unprivileged AS runtime
+COPY --from=build /opt/podwire/venv /opt/podwire/venv
 WORKDIR /var/lib/podwire
 ENTRYPOINT ["podwire"]
+
+FROM build AS build-tests
+ARG PIP_INDEX_URL
+ARG PIP_EXTRA_INDEX_URL
+ARG PIP_TRUSTED_HOST
+# What a test suite needs besides pytest: pip's requirements, separated by spaces.
+ARG PACKAGES
+COPY requirements-tests.lock ./
+RUN set -ef; \
+    [ ! -e authorities.pem ] || export PIP_CERT=$PWD/authorities.pem; \
+    venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements-tests.lock; \
+    [ -z "$PACKAGES" ] || venv/bin/pip install --no-cache-dir --disable-pip-version-check $PACKAGES
+
+FROM unprivileged AS tests
+COPY --from=build-tests /opt/podwire/venv /opt/podwire/venv
+ENV HOME=/tmp
+WORKDIR /tests
+ENTRYPOINT ["python3", "-m", "pytest"]
+
+# The last stage is the default target.
+FROM runtime

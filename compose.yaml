@@ -12,13 +12,28 @@ x-node-environment: &node-environment
   <<: *project
   PODWIRE_SHOW: ${PODWIRE_SHOW:-}
 
-x-role: &role
-  image: ${PODWIRE_IMAGE:-podwire}
-  restart: unless-stopped
+x-build-arguments: &build-arguments
+  BASE: ${PODWIRE_BASE:-python:3.13-slim}
+  PACKET_PATH: ${PODWIRE_PACKET_PATH:-pure}
+  MYPYC_OPT_LEVEL: ${MYPYC_OPT_LEVEL:-}
+  PIP_INDEX_URL: ${PIP_INDEX_URL:-}
+  PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
+  PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}
+
+x-unprivileged: &unprivileged
   init: true
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+# The etcd service builds this image, unless the engine has it.
+x-image: &image
+  image: ${PODWIRE_IMAGE:-podwire}
+  pull_policy: never
+
+x-role: &role
+  <<: [*image, *unprivileged]
+  restart: unless-stopped
   stop_grace_period: 5s
   # The short interval lets dependent services start without delay. After the first success,
   # each check deliberately takes 20 s to save CPU time.
@@ -29,10 +44,8 @@ x-role: &role
     retries: 3
     start_period: 60s
 
-# The etcd service builds the image that all services use.
 x-node: &node
   <<: *role
-  pull_policy: never
   depends_on:
     controlplane: {condition: service_healthy}
   volumes:
@@ -52,13 +65,8 @@ services:
     environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: etcd}
     build:
       context: .
-      args:
-        BASE: ${PODWIRE_BASE:-python:3.13-slim}
-        PACKET_PATH: ${PODWIRE_PACKET_PATH:-pure}
-        MYPYC_OPT_LEVEL: ${MYPYC_OPT_LEVEL:-}
-        PIP_INDEX_URL: ${PIP_INDEX_URL:-}
-        PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
-        PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}
+      target: runtime
+      args: *build-arguments
     command:
       - etcd
       - --name=etcd
@@ -74,7 +82,6 @@ services:
   controlplane:
     <<: *role
     environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: controlplane}
-    pull_policy: never
     depends_on:
       etcd: {condition: service_healthy}
     command:
@@ -115,7 +122,6 @@ services:
   ui:
     <<: *role
     environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: ui}
-    pull_policy: never
     depends_on:
       controlplane: {condition: service_healthy}
     command:
@@ -135,12 +141,69 @@ services:
     <<: *node
     environment: {<<: *node-environment, PODWIRE_COMPOSE_SERVICE: node}
     scale: ${PODWIRE_NODES:-0}
-    # With these, "up" returns only when all services are ready, even if the scale is 0.
+    depends_on:
+      kube-0: {condition: service_healthy}
+      kube-1: {condition: service_healthy}
+    networks: [segment]
+
+  # Prints the commands to type next.  It starts last, so "up -d" returns when the others are ready.
+  welcome:
+    <<: [*image, *unprivileged]
+    environment:
+      <<: *project
+      PODWIRE_COMPOSE_SERVICE: welcome
+      API_HOST: ${PODWIRE_HOST:-127.0.0.1}
+      API_PORT: ${PODWIRE_API_PORT:-6443}
     depends_on:
       ui: {condition: service_healthy}
       kube-0: {condition: service_healthy}
       kube-1: {condition: service_healthy}
-    networks: [segment]
+      node: {condition: service_healthy}
+    entrypoint: [sh, -c]
+    command:
+      - |
+        compose="docker compose$${PODWIRE_COMPOSE_PROJECT:+ -p $$PODWIRE_COMPOSE_PROJECT}"
+        [ "$$API_HOST" != 0.0.0.0 ] || API_HOST=127.0.0.1
+        # The DNS pods are the last part of the nodes' start.
+        podwire kubectl rollout status -n kube-system deployment/coredns --timeout=60s >/dev/null ||
+          echo "Cluster DNS is not ready. To see why: $$compose exec ui podwire diagnose"
+        # One of them may just have moved to the second node.
+        moved=$$(podwire kubectl get pods -n kube-system | sed -n 's/ .*Terminating.*//p')
+        [ -z "$$moved" ] || podwire kubectl wait -n kube-system --for=delete pod $$moved >/dev/null 2>&1
+        echo "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:"
+        echo "  $$compose exec ui podwire ui"
+        echo "  $$compose exec -T controlplane podwire kubeconfig --raw --server https://$$API_HOST:$$API_PORT > kubeconfig"
+        echo "  $$compose run --rm tests"
+        # "up --wait" fails if a container exits.
+        trap 'exit 0' TERM
+        sleep infinity & wait
+    volumes:
+      - cluster:/var/lib/podwire
+    networks:
+      segment: {ipv4_address: "${PODWIRE_SUBNET:-10.10}.64.103"}
+
+  # Runs pytest against the running cluster: docker compose run --rm tests [ARGUMENT...]
+  tests:
+    <<: *unprivileged
+    profiles: [tests]
+    environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: tests}
+    build:
+      context: .
+      target: tests
+      args:
+        <<: *build-arguments
+        PACKAGES: ${PODWIRE_TESTS_PACKAGES:-}
+    entrypoint: [python3, -m, pytest, --podwire-attach=podwire, -o, cache_dir=/tmp/pytest-cache]
+    volumes:
+      - cluster:/var/lib/podwire
+      - type: bind
+        source: ${PODWIRE_TESTS:-./examples/compose-tests}
+        target: /tests
+        read_only: true
+    tmpfs: ["/tmp:exec,mode=1777"]
+    # With "depends_on" or "networks", Compose would recreate the cluster's containers or network
+    # whenever a variable differs from the one that "up" had.
+    network_mode: ${COMPOSE_PROJECT_NAME:-}_segment
 
 networks:
   segment:

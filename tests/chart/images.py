@@ -42,9 +42,14 @@ def build(peers: Path, directory: Path) -> None:
 
 
 def _settings() -> dict[str, Any]:
-    """The settings of the Dockerfile's last stage."""
-    stage = (ROOT / "Dockerfile").read_text().replace("\\\n", " ").rpartition("\nFROM ")[2]
-    lines = dict(line.split(" ", 1) for line in stage.splitlines()[1:])
+    """The settings of the Dockerfile's runtime image."""
+    stages = (ROOT / "Dockerfile").read_text().replace("\\\n", " ").split("\nFROM ")
+    lines = dict(
+        line.split(" ", 1)
+        for header, *body in map(str.splitlines, stages)
+        if header.endswith((" AS unprivileged", " AS runtime"))
+        for line in body
+    )
     return {
         "Env": lines["ENV"].replace("$PATH", "/bin").split(),
         "User": lines["USER"],

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "examples")
 FILES: Final = (
     *("compose.yaml", "Dockerfile", ".dockerignore"),
-    *("requirements.lock", "requirements-build.lock", "pyproject.toml", "hatch_build.py"),
-    *("README.md", "LICENSE"),
+    *("requirements.lock", "requirements-build.lock", "requirements-tests.lock"),
+    *("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"),
 )
 # The additional CAs that a Debian host trusts.
 AUTHORITIES: Final = Path("/usr/local/share/ca-certificates")
@@ -82,9 +82,8 @@ class Project:
         """Run the README's commands; remove the containers, volumes and image afterwards."""
         try:
             with self.cleaned_up():
-                self.transcript = self.run(
-                    "bash", "-ec", readme_commands(), timeout_s=BUILD_TIMEOUT_S
-                ).out
+                commands = readme_commands().replace("127.0.0.1", self.host)
+                self.transcript = self.run("bash", "-ec", commands, timeout_s=BUILD_TIMEOUT_S).out
                 (self.directory / "kubeconfig").rename(self.env["KUBECONFIG"])
                 yield self
         finally:
@@ -100,10 +99,11 @@ class Project:
             # One at a time, because Docker 20.10 can deadlock when containers exit concurrently.
             for container in self.compose("ps", "-q", check=False).out.split():
                 self.run("docker", "rm", "--force", container, check=False)
-            self.compose("down", "--volumes", "--timeout", "0", check=False)
+            self.compose("down", "--volumes", "--remove-orphans", "--timeout", "0", check=False)
 
     def remove_image(self) -> None:
-        self.run("docker", "image", "rm", self.env["PODWIRE_IMAGE"], check=False)
+        images = (self.env["PODWIRE_IMAGE"], f"{self.name}-tests")
+        self.run("docker", "image", "rm", *images, check=False)
 
     def run(self, *argv: str, check: bool = True, timeout_s: float = TIMEOUT_S) -> Done:
         """Run a command in the project's directory."""

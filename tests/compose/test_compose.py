@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, Project
+from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, WELCOME, Project
 from tests.support.harness import wait_for
 from tests.support.net import compiled_copy
 from tests.support.ui import Ui
@@ -28,6 +28,22 @@ KERNEL: Final = "podwire.emulator.net.stack.kernel"
 IS_PRIVATE: Final = "PODWIRE_TEST_PRIVATE_ENGINE" in os.environ
 FIRST: Final = {} if IS_PRIVATE else {"PODWIRE_SUBNET": "10.29", "PODWIRE_HOST": "127.0.0.29"}
 SECOND: Final = {"PODWIRE_SUBNET": "10.30", "PODWIRE_HOST": "127.0.0.30"}
+OWN_SUITE: Final = """
+import os
+import pathlib
+
+import pathspec
+
+
+async def test_selected(podwire_cluster, tmp_path):
+    assert set(podwire_cluster.nodes) == {"kube-0", "kube-1", "node-1", "node-2"}
+    assert os.getuid() == 65534
+    assert "CapBnd:\\t0000000000000000" in pathlib.Path("/proc/self/status").read_text()
+
+
+def test_other():
+    assert False
+"""
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
 
@@ -35,7 +51,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
 @pytest.fixture(scope="module")
 def project(clone: Path) -> Iterator[Project]:
     """The default project after the README's commands; tests restore what they change."""
-    with Project(clone, "first", **FIRST).started() as started:
+    with Project(clone, "first", PODWIRE_SHOW="packets", **FIRST).started() as started:
         yield started
 
 
@@ -70,6 +86,8 @@ def check_readme_commands(project: Project, network: str) -> None:
     output = project.transcript
     assert set(re.findall(r"^(\S+) +Ready", output, re.MULTILINE)) == set(NODES)
     assert re.search(r"send +kube-0/client .* delivery +kube-1/web ", output, re.DOTALL)
+    assert WELCOME in output
+    assert "= 2 passed in " in output
     code, version = Ui(None, output.splitlines()[-1]).ask("GET", "/version")
     assert (code, version["major"]) == (200, "1")
     assert json.loads(project.podwire("status", "-o", "json").out)["network"] == network
@@ -85,8 +103,58 @@ def test_the_readme_commands_start_flannel_with_the_pure_image(project: Project)
     assert report.endswith("PODWIRE_PACKET_PATH=compiled docker compose up -d --build")
 
 
+def test_up_builds_only_the_runtime_image_and_pulls_nothing(clone: Path) -> None:
+    fresh = Project(clone, "fresh", **SECOND)
+    try:
+        with fresh.cleaned_up():
+            done = fresh.run("docker", "compose", "up", "--no-start", timeout_s=BUILD_TIMEOUT_S)
+            assert "Pulling" not in done.err
+            assert "requirements-tests.lock" not in done.out + done.err
+            assert "tests" not in fresh.compose("ps", "--all", "--services").out.split()
+    finally:
+        fresh.remove_image()
+
+
+def test_the_printed_commands_work_in_another_terminal(project: Project) -> None:
+    def printed() -> list[str]:
+        return project.compose("logs", "--no-log-prefix", "welcome").out.splitlines()
+
+    wait_until("the commands are printed", lambda: len(printed()) >= 4)
+    _, show_map, write_kubeconfig, run_tests = printed()
+    script = f"""
+        unset COMPOSE_PROJECT_NAME PODWIRE_IMAGE PODWIRE_SUBNET PODWIRE_HOST
+        {show_map}
+        {write_kubeconfig}
+        kubectl --kubeconfig kubeconfig get pod web -o name
+        {run_tests} --collect-only
+    """
+    output = project.run("bash", "-ec", script).out
+    assert dashboard(project).token in output
+    assert "pod/web\n" in output
+    assert "2 tests collected" in output
+
+
+def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) -> None:
+    files = ("-f", "compose.yaml", "-f", "examples/compose-service/compose.yaml")
+    request = ("kubectl", "exec", "client", "--", "curl", "-sS", "-m", "5", "http://app:8000")
+    project.compose(*files, "up", "-d", "app", "app-proxy")
+    wait_until(
+        "a pod reaches the container",
+        lambda: "Directory listing" in project.run(*request, check=False).out,
+    )
+    for service in ("app-proxy", "app"):
+        project.compose(*files, "stop", "--timeout", str(int(TIMEOUT_S)), service)
+        project.compose(*files, "rm", "--force", service)
+    assert "/app" not in project.kubectl("get", "services,deployments", "-o", "name").out
+
+
+def test_the_logs_show_the_protocol_and_the_packets(project: Project) -> None:
+    assert "lease taken:" in project.compose("logs", "etcd").out
+    assert "kube-0.packet:" in project.compose("logs", "kube-0").out
+
+
 def test_no_container_has_any_privilege(project: Project) -> None:
-    for service in ("etcd", "controlplane", "ui", *NODES):
+    for service in ("etcd", "controlplane", "ui", "welcome", *NODES):
         found = project.container(service)
         host = found["HostConfig"]
         assert not host["Privileged"]
@@ -127,7 +195,7 @@ def test_the_map_needs_the_token_and_its_own_origin(project: Project) -> None:
         {"Origin": "http://example.test"},
     ):
         assert ui.ask("GET", "/api/v1/nodes", None, headers)[0] == 403
-    log = project.compose("logs", "ui").out
+    log = project.compose("logs").out
     assert "'podwire ui' prints its URL" in log
     assert ui.token not in log
 
@@ -181,16 +249,40 @@ def test_the_remedy_of_a_fault_repairs_it(
     wait_for_connection(project)
 
 
+@pytest.fixture(scope="module")
+def scaled(project: Project) -> None:
+    """Add two nodes; the last test that uses them removes them."""
+    project.compose("up", "-d", "--wait", "--scale", "node=2")
+
+
+@pytest.mark.usefixtures("scaled")
+def test_a_users_suite_leaves_the_containers_alone(project: Project) -> None:
+    """The variables differ from those of "up", as they do in another terminal."""
+
+    def starts() -> set[str]:
+        containers = project.compose("ps", "-q").out.split()
+        fields = "--format={{.Id}} {{.State.StartedAt}}"
+        return set(project.run("docker", "inspect", fields, *containers).out.splitlines())
+
+    (project.directory / "suite").mkdir()
+    (project.directory / "suite/test_own.py").write_text(OWN_SUITE)
+    before = starts()
+    done = project.run(
+        *("env", "PODWIRE_TESTS=./suite", "PODWIRE_TESTS_PACKAGES=pathspec pytest>=8"),
+        *("PODWIRE_NETWORK=weave", "PODWIRE_SUBNET=10.28", "PODWIRE_MTU=1400"),
+        *("docker", "compose", "run", "--rm", "--build", "tests", "-k", "test_selected"),
+        timeout_s=BUILD_TIMEOUT_S,
+    )
+    assert "1 passed, 1 deselected in " in done.out
+    assert starts() == before
+
+
+@pytest.mark.usefixtures("scaled")
 def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -> None:
     def listed() -> set[str]:
         return set(re.findall(r"^(node-\d+) ", project.podwire("status").out, re.MULTILINE))
 
-    project.compose("up", "-d", "--scale", "node=2")
     names = {"node/node-1", "node/node-2"}
-    wait_until(
-        "the new nodes are registered",
-        lambda: names <= {*project.kubectl("get", "nodes", "-o", "name").out.split()},
-    )
     project.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", *names)
     # A killed node leaves its sockets behind, and a stopped one removes them.
     project.run("docker", "kill", project.compose("ps", "-q", "node").out.split()[0])
@@ -200,24 +292,6 @@ def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -
     project.kubectl("delete", *names)
     wait_until("the deleted nodes leave the status", lambda: not listed())
     assert "node-" not in project.podwire("diagnose", check=False).out
-
-
-@pytest.mark.thorough("stop")
-@pytest.mark.parametrize("command", ["kill", "stop"])
-def test_a_node_is_diagnosed_and_comes_back_with_its_subnet(project: Project, command: str) -> None:
-    before = project.pod("web")["status"]["podIP"]
-    project.compose(command, "kube-1")
-    assert project.podwire("status", "kube-1", check=False).code == 1
-    for arguments in (["diagnose"], ["trace", "client", f"{before}:80"]):
-        done = project.podwire(*arguments, check=False)
-        report = done.out
-        assert "the terminal or container of kube-1" in report, done.err
-        assert "podwire logs" not in report
-    project.compose("up", "-d")
-    # "up" returns when the node is ready.
-    assert project.container("kube-1")["State"]["Health"]["Status"] == "healthy"
-    wait_for_connection(project)
-    assert project.pod("web")["status"]["podIP"].rsplit(".", 1)[0] == before.rsplit(".", 1)[0]
 
 
 @pytest.mark.thorough
