@@ -56,13 +56,13 @@ from podwire.emulator.net.addr import format_ip, parse_address
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.node import UserspaceSwitch
     from podwire.agents.pod_network.protocol import Belief, ProtocolReport
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.agents.weave.core.mesh.events import Event
+    from podwire.agents.weave.node.founding import Founding
     from podwire.agents.weave.settings import WeaveNetworkSettings
     from podwire.emulator.host.control.node_state import Tunnel
     from podwire.emulator.host.control.reasons import Question
@@ -76,11 +76,6 @@ COLLECT_S: Final = 0.02
 RETRY_S: Final = 1.0
 # How long a node waits for the first state of a peer.
 HEAR_S: Final = 2.0
-
-
-def _kubernetes_name(node: UnderlayEntry, config: NodeConfig) -> str:
-    """The name of any node's Node object; ``config`` is that of this node."""
-    return node.name if config.kubernetes_name == config.name else node.ip
 
 
 class WeaveNode(NodeNetwork):
@@ -146,11 +141,9 @@ class WeaveNode(NodeNetwork):
         self._daemon.before_connection = functools.partial(self._nodes.look_up, self._daemon)
         self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
         self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
-        # A separately started node lists itself before it owns addresses.
-        listed = (self._own,) if self._is_separate else config.nodes
         self._takeover = Takeover(
             self._name,
-            {peer_name(node): _kubernetes_name(node, config) for node in listed},
+            self._nodes.initial_peer_list(),
             self._addresses,
             env,
             lambda peer: peer in self._mesh.routes.unicast,
@@ -263,6 +256,7 @@ class WeaveNode(NodeNetwork):
             self._mesh.expected = 0
             group.create_task(self._addresses.run(), name="weave.addresses")
             await self._wait_for_others(heard, has_stored_ring=has_stored_ring)
+            founding = self._founding(env) if self._is_separate else None
             joins_alone = self._machine.config.joins_later or self._is_separate
             group.create_task(
                 self._takeover.run(kubeconfig, servers, joins_alone=joins_alone),
@@ -270,8 +264,8 @@ class WeaveNode(NodeNetwork):
             )
             if joins_alone and not self._allocator.ring.owned_by(self._name):
                 await self._takeover.until_listed()
-            if self._is_separate:
-                await self._obtain_ring(env)
+            if founding is not None:
+                await founding.obtain_ring(self._name)
             await self._pods.reclaim()
             address = await self._own_address()
             if self._network.joining == IN_ORDER and not self._machine.config.joins_later:
@@ -282,12 +276,13 @@ class WeaveNode(NodeNetwork):
             self._connected.set()
             group.create_task(self._renew_addresses(), name="weave.renewal")
 
-    async def _obtain_ring(self, env: RoleEnv) -> None:
+    def _founding(self, env: RoleEnv) -> Founding:
         from podwire.agents.weave.node.founding import Founding
+        from podwire.agents.weave.node.stored_rings import StoredRings
 
-        disks = self._machine.config.root.parent
-        founding = Founding(self._allocator, self._takeover, disks, self._changed, env)
-        await founding.obtain_ring(self._name)
+        stored = StoredRings(self._allocator, self._machine.config.root.parent, env)
+        self._takeover.before_takeover = stored.merge
+        return Founding(self._allocator, self._takeover, stored, self._changed, env)
 
     async def _start_together(self, env: RoleEnv, others: Sequence[UnderlayEntry]) -> None:
         """Form the mesh after the startup barrier, and let the first node propose the ring."""

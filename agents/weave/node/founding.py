@@ -9,23 +9,18 @@ A ring on any node's disk takes precedence, because a vote may have chosen it, o
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.weave.core.ipam.messages import GossipState, emit_state
-from podwire.agents.weave.core.ipam.ring import RingError
-from podwire.agents.weave.core.ipam.storage import STORE, parse_stored
 from podwire.agents.weave.core.mesh.names import format_name
 from podwire.agents.weave.node.mesh_startup import until_ring
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    import asyncio
 
     from podwire.agents.weave.core.ipam.allocator import Allocator
-    from podwire.agents.weave.core.ipam.messages import RingState
+    from podwire.agents.weave.node.stored_rings import StoredRings
     from podwire.agents.weave.node.takeover import Takeover
     from podwire.emulator.host.role import RoleEnv
 
@@ -36,24 +31,24 @@ RETRY_S: Final = 1.0
 
 
 class Founding:
-    """``disks`` holds the nodes' root directories; ``changed`` is set when the ring changes."""
+    """``changed`` is set when the ring changes."""
 
     def __init__(
         self,
         allocator: Allocator,
         takeover: Takeover,
-        disks: Path,
+        stored: StoredRings,
         changed: asyncio.Event,
         env: RoleEnv,
     ) -> None:
         self._allocator = allocator
         self._takeover = takeover
-        self._disks = disks
+        self._stored = stored
         self._changed = changed
         self._env = env
 
     async def obtain_ring(self, own: int) -> None:
-        """Return when the allocator of the peer ``own`` has the cluster's ring."""
+        """Return when the allocator of the peer ``own`` has the cluster's current ring."""
         allocator = self._allocator
         while not allocator.has_ring:
             founder = await self._elect_founder()
@@ -61,11 +56,12 @@ class Founding:
                 await until_ring(allocator, self._changed, GOSSIP_WAIT_S)
             if not allocator.has_ring:
                 self._create_ring(founder)
+        self._stored.merge()
         self._takeover.peer_gone()
 
     def _create_ring(self, founder: int | None) -> None:
         """Create the ring without peers; any node needs it to take over from deleted Nodes."""
-        self._merge_stored_rings()
+        self._stored.merge()
         if not self._allocator.has_ring and founder is not None:
             self._allocator.found_ring((founder,))
         self._warn_of_unreachable_owners()
@@ -82,7 +78,7 @@ class Founding:
     async def _elect_founder(self) -> int | None:
         """Return the founder, or None as soon as a ring is known to exist."""
         is_failing = False
-        while not (self._allocator.has_ring or self._stored_rings()):
+        while not (self._allocator.has_ring or self._stored.read()):
             try:
                 return await self._takeover.elect_founder()
             except (ApiError, ApiUnreachableError) as error:
@@ -91,25 +87,3 @@ class Founding:
                 is_failing = True
                 await until_ring(self._allocator, self._changed, RETRY_S)
         return None
-
-    def _stored_rings(self) -> dict[str, RingState]:
-        """Return the rings on the nodes' disks, by node name."""
-        rings = {}
-        for path in sorted(self._disks.glob(f"*/{STORE}")):
-            try:
-                ring = parse_stored(path.read_text(), None, self._allocator.ring.addresses).ring
-            except (OSError, ValueError, UsageError):
-                # The file's own node reports it, and does not use it either.
-                continue
-            if ring.entries:
-                rings[path.relative_to(self._disks).parts[0]] = ring
-        return rings
-
-    def _merge_stored_rings(self) -> None:
-        now = asyncio.get_running_loop().time()
-        for node, ring in self._stored_rings().items():
-            state = GossipState(int(self._env.clock.time()), {ring.peer: node}, None, ring)
-            try:
-                self._allocator.merge_gossip(emit_state(state), now=now)
-            except RingError as error:
-                self._env.log.warning("ignoring the stored ring of %s: %s", node, error)

@@ -67,6 +67,14 @@ class KnownNodes:
         """The other nodes that have a host address."""
         return [node for node in self._nodes if node is not self.own and node.underlay]
 
+    def initial_peer_list(self) -> dict[int, str]:
+        """Return the names of the Node objects to write to a new peer list, by peer name."""
+        config = self._machine.config
+        # A separately started node lists itself before it owns addresses.
+        nodes = config.nodes if config.find_nodes is None else (self.own,)
+        uses_names = config.kubernetes_name == config.name
+        return {peer_name(node): node.name if uses_names else node.ip for node in nodes}
+
     def look_up(self, daemon: MeshDaemon) -> None:
         """Connect to separately started nodes that are new, or have another address now."""
         find_nodes = self._machine.config.find_nodes

@@ -59,6 +59,8 @@ class Takeover:
         self._addresses = addresses
         self._env = env
         self._is_reached = is_reached
+        # Called immediately before a takeover, to bring the ring up to date.
+        self.before_takeover: Callable[[], None] = lambda: None
         self._client: RestClient | None = None
         self._is_listed = asyncio.Event()
         # Peers that have lost their addresses, but are still in the list.
@@ -162,6 +164,7 @@ class Takeover:
     async def _take_over(self, peer: int, node: str) -> None:
         name, own = format_name(peer), format_name(self._peer)
         if await self._change(functools.partial(peer_list.begin_takeover, peer=name, taker=own)):
+            self.before_takeover()
             count = self._addresses.take_over(name)
             self._taken.add(peer)
             self._env.log_event("addresses taken over", f"{count} from deleted node {node}")

@@ -153,6 +153,44 @@ def test_a_new_node_respects_the_ring_that_stopped_nodes_have_voted_for(tmp_path
     simulate(scenario)
 
 
+def test_a_node_learns_of_a_takeover_although_the_taker_is_stopped(tmp_path: Path) -> None:
+    async def scenario(world: World) -> None:
+        terminals = await Terminals.create(world, tmp_path)
+        deleted, taker = map(terminals.start, range(2))
+        await terminals.check_healthy(deleted, taker)
+        await deleted.kill()
+        deleted.api.nodes.remove(deleted.name)
+        await asyncio.sleep(WITHIN_S)
+        await taker.crash()
+        waiting = [terminals.start(0), terminals.start(2)]
+        await asyncio.sleep(WITHIN_S)
+        assert not any(node.network.pod_subnets() for node in waiting)
+        await terminals.check_healthy(*waiting, terminals.start(1))
+
+    simulate(scenario)
+
+
+def test_a_takeover_spares_a_range_that_was_donated_unnoticed(tmp_path: Path) -> None:
+    async def scenario(world: World) -> None:
+        terminals = await Terminals.create(world, tmp_path)
+        donor, taker = map(terminals.start, range(2))
+        await terminals.check_healthy(donor, taker)
+        await taker.run("iptables", "-I", "INPUT", "-s", terminals.nodes[2].address, "-j", "DROP")
+        await taker.run("iptables", "-I", "INPUT", "-s", donor.address, "-j", "DROP")
+        await asyncio.sleep(90)
+        recipient = terminals.start(2)
+        await world.until(lambda: recipient.is_ready, within_s=WITHIN_S)
+        await recipient.crash()
+        await donor.crash()
+        donor.api.nodes.remove(donor.name)
+        await asyncio.sleep(WITHIN_S)
+        owners = await taker.run("weave", "status", "ipam")
+        assert "(node-0)" not in owners
+        assert "(node-2)" in owners
+
+    simulate(scenario)
+
+
 def test_joining_in_order_gives_the_ranges_of_a_supervised_cluster(tmp_path: Path) -> None:
     network = replace(WEAVE, joining="inOrder", seed=1)
 
