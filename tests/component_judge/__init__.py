@@ -5,7 +5,8 @@ processes, and ``--driver compose`` runs them with compose.yaml.  The criteria:
 
 - No component exits unless a step stops it, and no log has a traceback.
 - In a ``repair`` step, ``diagnose`` names each broken component, and prints no command for a
-  healthy one.  Each command, typed as printed, repairs its component and touches no other.
+  healthy one.  Each command, typed as printed, repairs its component and touches no other.  It may
+  list a removed node only while the API is down, and only with a conditional remedy.
 - In a ``verify`` step, which also ends each sequence, the cluster converges:
 
   - Exactly the expected nodes exist and are ready, and a new pod starts on each.

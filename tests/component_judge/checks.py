@@ -6,7 +6,7 @@ import itertools
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.component_judge.sequences import State
+from tests.component_judge.sequences import SERVERS, State
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -105,6 +105,18 @@ def failed_probes(probes: Sequence[Probe], outputs: Mapping[str, str]) -> Iterat
 def describe_findings(findings: Sequence[Any]) -> Iterator[str]:
     for finding in findings:
         yield f"diagnose: {finding['cause']} Remedy: {finding['remedy']}"
+
+
+def is_for_user(states: Mapping[str, State], removed: set[str], finding: Any) -> bool:
+    """Return whether a finding tells a user who has ``removed`` these nodes to type a command.
+
+    Without the API, ``diagnose`` cannot know that a Node was deleted, and its remedy must say so.
+    """
+    is_api_down = any(states[name] is not State.RUNNING for name in SERVERS)
+    is_removed = finding.get("component") in removed - states.keys()
+    if is_api_down and is_removed and "unless you removed the node" in finding["remedy"]:
+        return False
+    return bool(finding.get("commands"))
 
 
 def wrong_finding(states: Mapping[str, State], finding: Any) -> Iterator[str]:

@@ -54,6 +54,7 @@ class Runner:
         self._model = Model()
         self._result = Result()
         self._numbers = itertools.count(1)
+        self._removed: set[str] = set()
         # The objects that must exist, by their keys.
         self._uids: dict[str, str] = {}
         # By node: the keys of its pods, and what the last verification found.
@@ -156,6 +157,7 @@ class Runner:
     def _delete_node(self, name: str) -> None:
         self._delete([*self._pods.pop(name), f"Node/{name}"])
         del self._identities[name]
+        self._removed.add(name)
 
     # Remedies
 
@@ -164,7 +166,9 @@ class Runner:
         findings = []
 
         def missing_commands() -> Iterator[str]:
-            findings.extend(f for f in self._observer.call("diagnose") if f.get("commands"))
+            for finding in self._observer.call("diagnose"):
+                if checks.is_for_user(self._model.states, self._removed, finding):
+                    findings.append(finding)
             if not findings:
                 yield f"diagnose prints no command for {', '.join(self._model.broken)}"
 

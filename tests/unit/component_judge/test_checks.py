@@ -121,6 +121,18 @@ def test_a_finding_names_the_component_and_its_fault(change: dict[str, str], pro
     assert problem in found
 
 
+def test_only_a_conditional_remedy_for_a_removed_node_is_skipped_without_the_api() -> None:
+    down = {"etcd": State.STOPPED, "controlplane": State.RUNNING}
+    remedy = "Start it, unless you removed the node on purpose: start"
+    finding = {"component": "a", "remedy": remedy, "commands": ["start"]}
+    assert not checks.is_for_user(down, {"a"}, finding)
+    assert checks.is_for_user(down, set(), finding)
+    assert checks.is_for_user(down | {"a": State.STOPPED}, {"a"}, finding)
+    assert checks.is_for_user(down | {"etcd": State.RUNNING}, {"a"}, finding)
+    assert checks.is_for_user(down, {"a"}, finding | {"remedy": "Start it: start"})
+    assert not checks.is_for_user(down, set(), {"remedy": "Wait."})
+
+
 def test_a_remedy_may_not_remove_start_or_restart_another_component() -> None:
     before = {"a": STOPPED, "b": RUNNING, "c": STOPPED, "d": RUNNING}
     assert not list(checks.side_effects("a", before, before | {"a": RUNNING}))
