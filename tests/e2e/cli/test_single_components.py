@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
+import signal
 import socket
 import sys
 from pathlib import Path
@@ -219,6 +221,30 @@ def test_each_terminal_logs_the_events_of_its_component(terminals: Terminals) ->
     told("controlplane", "node Ready: node-0", "node Ready: node-1")
 
 
+def test_the_remedies_restore_stopped_killed_and_frozen_components(terminals: Terminals) -> None:
+    podwire, running = terminals.podwire, terminals.running
+    terminals.interrupt("etcd")
+    running["node-1"].kill()
+    running["node-1"].wait(STOP_WITHIN_S)
+    running["controlplane"].send_signal(signal.SIGSTOP)
+    findings = json.loads(podwire.podwire("diagnose", "-o", "json", check=False).out)["findings"]
+    assert sorted(finding["problem"] for finding in findings) == [
+        "The API server is frozen (Ctrl-Z or SIGSTOP)",
+        "etcd is stopped",
+        "node-1 was killed",
+    ]
+    commands = {finding["component"]: finding["commands"][0] for finding in findings}
+    assert commands["etcd"] in podwire.podwire("status").out
+    assert commands["node-1"] in podwire.node("node-1", "true", check=False).err
+    assert commands["controlplane"] in podwire.podwire("changes", check=False).err
+    podwire.run(["sh", "-c", commands.pop("controlplane")])
+    for name, command in commands.items():
+        # With "exec", the terminal's process is the component.
+        script = command.replace(" && ", " && exec ", 1)
+        terminals.open(name, "env", "-u", "PODWIRE_HOME", "sh", "-c", script)
+    wait_for("all components are ready", lambda: is_up(podwire))
+
+
 def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) -> None:
     podwire = terminals.podwire
     run = podwire.home / podwire.name / "run"
@@ -247,12 +273,14 @@ def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) 
     done = podwire.podwire("status", check=False)
     assert done.code == 2
     assert f"no process of cluster '{podwire.name}' responds" in done.err
+    assert re.findall(r"Start (\S+) again", done.err) == ["etcd", "controlplane", "node-0"]
     for name in ("node-0", "node-1", "controlplane", "etcd"):
         screen = terminals.screen(name).read_text()
         assert "Traceback" not in screen
         assert f" I {name}: stopped by SIGINT after " in screen.splitlines()[-1]
     assert "removed its files" in podwire.podwire("down").out
     assert not (podwire.home / podwire.name).exists()
+    assert not list(podwire.home.glob(".etcd-*"))
 
 
 def test_a_node_waits_for_the_control_plane_and_can_be_interrupted(home: Path) -> None:
