@@ -198,6 +198,7 @@ def evidence_of(
         slow=slow,
         last_fault_s=supervisor.get("last_fault_s") if supervisor else status.get("last_outage_s"),
         outages=outages_of(status),
+        stopped_owners=_stopped_owners(status),
         healable=frozenset(healable),
         network_groups=frozenset(kind.group for kind in _own_resources(status)),
         is_supervised=supervisor is not None,
@@ -207,6 +208,14 @@ def evidence_of(
     return evidence.of_version(versions[0])
 
 
+def _stopped_owners(status: ClusterStatus) -> dict[str, str]:
+    owners = {}
+    for node in status.get("stopped", ()):
+        for address in filter(None, (node.get("ip"), node.get("ip6"))):
+            owners[address] = node["name"]
+    return owners
+
+
 def _split_states(
     status: ClusterStatus, states: Mapping[str, NodeState | str]
 ) -> tuple[dict[str, NodeState], dict[str, str]]:
@@ -214,6 +223,9 @@ def _split_states(
     all_states = dict(states)
     for component in status.get("stopped", ()):
         all_states[component["name"]] = why_down(component)
+    # The etcd of an earlier release has no heartbeat, and some pod networks no session with it.
+    if not status["etcd"].get("responding", True) and not status["etcd"]["pid"]:
+        all_states["etcd"] = "its process is frozen or busy"
     nodes, silent = {}, {}
     for name, state in all_states.items():
         if isinstance(state, str):

@@ -18,6 +18,7 @@ from podwire.emulator.diagnosis.core.flow_plan import planned_flows
 from podwire.emulator.diagnosis.core.history.flapping import with_flaps
 from podwire.emulator.diagnosis.core.history.losses import flows_of_clients
 from podwire.emulator.diagnosis.core.objects import machine_of
+from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD
 from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.diagnosis.walker import walk
@@ -77,6 +78,9 @@ async def findings_of(
         evidence = await with_reasons(evidence, lost, status, transport)
     findings = with_flaps(outcomes.with_outcomes(lost, evidence), evidence)
     findings = causes.ranked(with_dependencies(findings, evidence))
+    # Components are restored in the order in which they need each other.
+    servers = [name for name in (ETCD, API_SERVER) if name in evidence.outages]
+    findings.sort(key=lambda finding: [finding.node != name for name in servers])
     for machine, error in errors.items():
         # A machine that did not respond at all has its own finding.
         if machine in evidence.nodes:

@@ -124,7 +124,9 @@ class Targets:
         self._namespace = namespace
         # Whether the user has chosen the version, so that a target cannot change it.
         self._is_chosen = bool(version)
-        self._machines = addresses_of(status)
+        # A stopped node is still a node, and the trace reports why it does not respond.
+        stopped = [node for node in status.get("stopped", ()) if node.get("ip")]
+        self._machines = addresses_of({**status, "nodes": [*status["nodes"], *stopped]})
         self.version = version or versions_of(status)[0]
 
     def of_version(self, version: int) -> Targets:

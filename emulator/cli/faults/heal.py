@@ -57,6 +57,7 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     if not faults and args.machines is not None:
         for name in split_names(args.machines):
             injector.check_reachable(name)
+            injector.check_in_service(name)
         where = args.machines if args.others is None else f"{args.machines} {args.others}"
         links = "; ".join(str(each) for each in active if each not in names)
         others = f" (active link faults: {links})" if links else ""

@@ -11,6 +11,7 @@ from podwire.emulator.cli.lifecycle.launcher import add_lifetime_options, run_cl
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.real_control_plane import absolute_directory
+from podwire.emulator.cluster.state.contents import SWITCHES
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on, read_record
 from podwire.emulator.host.server_programs import find_server_programs
@@ -43,6 +44,8 @@ def run(args: argparse.Namespace) -> int:
                 f"'podwire stop --name {args.name}'"
             )
         print(f"cluster {args.name!r} is already running")
+        if not directory.is_held_by_up():
+            print(_separate_start())
         return 0
     request = _stored_request(directory)
     if args.kubernetes is not None:
@@ -62,10 +65,16 @@ def _check_stored_programs(name: str, directory: str) -> None:
         ) from None
 
 
+def _separate_start() -> str:
+    return f"its components were started separately; '{suggest('status')}' shows how to resume each"
+
+
 def _stored_request(directory: ClusterDirectory) -> Request:
     """What the stored cluster was asked for; raises UsageError if there is none."""
     name = directory.name
     if not has_state(directory.path):
+        if (directory.path / SWITCHES).is_dir():
+            raise UsageError(f"cannot start cluster {name!r}: {_separate_start()}")
         raise UsageError(
             f"there is no stored cluster {name!r}; start a new one with '{suggest('up')}'"
         )

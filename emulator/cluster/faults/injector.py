@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.actions import ACTIONS, RunningMachines
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.host.control.supervisor_messages import machines_of
+from podwire.emulator.host.control.supervisor_messages import machines_of, outages_of
 from podwire.emulator.net.faults import (
     HANG,
     MACHINE,
@@ -223,6 +223,8 @@ class Injector(Planner):
         entries = entries_of(self._status)
         stopped = {name for name, fault in self._failed.items() if fault.kind != SLOW}
         stopped |= {each["name"] for each in entries if "lost" in each}
+        outages = outages_of(self._status)
+        stopped |= {name for name in outages if outages[name]["state"] == "frozen"}
         return [each.get("control", "") for each in entries if each["name"] in stopped]
 
 

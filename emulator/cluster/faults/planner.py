@@ -21,7 +21,11 @@ from podwire.emulator.cluster.faults.targets import (
     readings,
     split_names,
 )
-from podwire.emulator.host.control.supervisor_messages import machines_of
+from podwire.emulator.host.control.supervisor_messages import (
+    describe_outage,
+    machines_of,
+    outages_of,
+)
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
 from podwire.emulator.net.faults import (
     DNS,
@@ -117,6 +121,11 @@ class Planner:
         for each in entries_of(self._status):
             if "lost" in each and each["name"] == self._by_host_name(name):
                 raise PodwireError(f"{name} is unreachable: {each['lost']}")
+
+    def check_in_service(self, name: str) -> None:
+        """Raise UsageError if the name is that of a separately started component with an outage."""
+        if outage := outages_of(self._status).get(name):
+            raise UsageError(describe_outage(name, outage))
 
     def _stops_api(self, fault: Fault) -> bool:
         hosts = {*SERVERS, *(host_of(self._status, name) for name in SERVERS)}
@@ -299,6 +308,8 @@ class Planner:
         name = self._by_host_name(name)
         if name.startswith("node/") and name.removeprefix("node/") in self._machines:
             name = name.removeprefix("node/")
+        if name not in self.places:
+            self.check_in_service(name)  # a stopped node
         if one and (name in self.places or is_program(name)):
             raise UsageError(f"{kind}: 'one' selects one of several pods, but {name} is not a pod")
         if name in self.places:
@@ -421,6 +432,7 @@ class Planner:
                 if name in known:
                     meant.update(self._at_link(Target(MACHINE, name)))
                 if not meant:
+                    self.check_in_service(name)
                     names = available(dict.fromkeys([*known, *map(str, targets)]))
                     hint = ""
                     if any(each.pods and each.pods.kind == POD for each in processes):

@@ -159,7 +159,7 @@ def machine_with(evidence: Evidence, address: str) -> str:
         return machine.name
     if pod := evidence.pods_by_address.get(address):
         return machine_of(pod["spec"].get("nodeName", ""), evidence)
-    return ""
+    return evidence.stopped_owners.get(address, "")
 
 
 def is_router(evidence: Evidence, name: str) -> bool:

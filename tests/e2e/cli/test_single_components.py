@@ -228,9 +228,9 @@ def test_the_remedies_restore_stopped_killed_and_frozen_components(terminals: Te
     running["node-1"].wait(STOP_WITHIN_S)
     running["controlplane"].send_signal(signal.SIGSTOP)
     findings = json.loads(podwire.podwire("diagnose", "-o", "json", check=False).out)["findings"]
-    assert sorted(finding["problem"] for finding in findings) == [
-        "The API server is frozen (Ctrl-Z or SIGSTOP)",
+    assert [finding["problem"] for finding in findings] == [
         "etcd is stopped",
+        "The API server is frozen (Ctrl-Z or SIGSTOP)",
         "node-1 was killed",
     ]
     commands = {finding["component"]: finding["commands"][0] for finding in findings}
@@ -256,6 +256,11 @@ def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) 
     report = podwire.podwire("diagnose", check=False).out
     assert "Start node-1 again in a terminal" in report
     assert "kubectl delete node node-1" in report
+    assert (
+        "Cause:  node-1 is stopped" in podwire.podwire("trace", "node-0", "node-1", check=False).out
+    )
+    for argv in (("trace", "node-1", "node-0"), ("crash", "node-1"), ("heal", "node-1")):
+        assert "node-1 is stopped. Start" in podwire.podwire(*argv, check=False).err
     podwire.kubectl("delete", "node", "node-1")
     assert "node-1" not in podwire.podwire("status").out
     assert terminals.interrupt("controlplane") == 0

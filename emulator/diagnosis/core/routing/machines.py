@@ -40,10 +40,10 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
 
     # The API server cannot work without etcd, so the failure of either explains its error.
     if evidence.api_error and API_SERVER not in silent and ETCD not in silent:
-        if evidence.api_tls_failure is None:
-            silent[API_SERVER] = evidence.api_error
-        else:
+        if evidence.api_tls_failure is not None:
             yield _failed_tls(evidence.api_tls_failure)
+        elif not _is_caller_disconnected(evidence):
+            silent[API_SERVER] = evidence.api_error
 
     for host, silence in evidence.lost.items():
         names = [name for name in evidence.hosts if evidence.hosts[name] == host]
@@ -54,6 +54,12 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
             yield _silent_machine(evidence, name, reason)
     for name, pause_s in evidence.slow.items():
         yield _slow_machine(name, pause_s)
+
+
+def _is_caller_disconnected(evidence: Evidence) -> bool:
+    """Return whether the diagnosis itself runs in a container that has lost its network."""
+    states = {outage["state"] for outage in evidence.outages.values()}
+    return "disconnected" in states and "Network is unreachable" in evidence.api_error
 
 
 def _state_of(evidence: Evidence, name: str) -> str:
@@ -120,6 +126,9 @@ def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
     if has_exited(outage) and evidence.get("Node", node) is not None:
         delete = Command("kubectl delete node", (node,))
         alternatives.append(f"if you removed the node on purpose: {delete}")
+    elif has_exited(outage) and evidence.api_error and name not in _SERVER_LABELS:
+        # Only the API server knows whether its Node object was deleted.
+        alternatives.append("unless you removed the node on purpose")
     if not alternatives:
         return remedy_of(outage)
     return remedy_of({**outage, "advice": f"{outage['advice']} ({'; '.join(alternatives)})"})
