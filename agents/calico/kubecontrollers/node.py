@@ -170,11 +170,14 @@ class NodeController:
     async def sync(self) -> Garbage:
         """Find garbage once and release it."""
         nodes = await self._delete_nodes(self._view.nodes())
-        garbage = self._garbage.scan(
-            await self._ipam.blocks(), self._view.pods(), nodes, now=self._clock.monotonic()
-        )
+        blocks = await self._ipam.blocks()
+        # A deleted node can register again while a request to etcd is pending.
+        nodes |= self._view.nodes()
+        garbage = self._garbage.scan(blocks, self._view.pods(), nodes, now=self._clock.monotonic())
         await self._release(garbage, nodes)
         for node in garbage.nodes:
+            if node in self._view.nodes():
+                continue
             self._log.info("node %s was deleted: releasing its blocks", node)
             await self._ipam.remove_host(node)
         for block in await self._ipam.blocks():
@@ -197,7 +200,7 @@ class NodeController:
             name = kubernetes_node(node)
             made = parse_rfc3339(node["metadata"].get("creationTimestamp")) or 0.0
             is_new = self._clock.time() - made < REGISTRATION_S and name not in self._seen
-            if not name or name in kubernetes or is_new:
+            if not name or name in kubernetes or is_new or name in self._view.nodes():
                 left.add(name_of(node))
                 continue
             self._log.info("node %s was deleted from Kubernetes: deleting its Calico node", name)

@@ -29,6 +29,7 @@ from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.node.bird import TIMERS, NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
+from podwire.agents.calico.node.registration import once_registered
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.resource_client import ResourceClient
@@ -114,7 +115,7 @@ class CalicoNode(NodeNetwork):
         # The address of Calico's Node, its interface, and the log line that explains the choice.
         self._address = Address(config.ip, config.network.length)
         self._nic, self._detection = machine.nic, ""
-        self._address_detected = asyncio.Event()
+        self._start_again = asyncio.Event()
         try:
             self._detect_address(network.autodetection)
         except UsageError as error:
@@ -221,8 +222,11 @@ class CalicoNode(NodeNetwork):
             )
             await self._start(tunnels)
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
-            if self._config.system_pods:
-                group.create_task(self._follow_address(tunnels), name="calico.address")
+            if is_separate := self._config.find_nodes is not None:
+                wait = once_registered(self._client, self._config, self._start_again)
+                group.create_task(wait, name="calico.registration")
+            if self._config.system_pods or is_separate:
+                group.create_task(self._repeat_startup(tunnels), name="calico.address")
             group.create_task(self._run_felix(daemon_env), name="calico.felix")
             if self._env.gathers:
                 # Pods can start with felix alone.  Neighbours wait in the backlog of bird's socket.
@@ -237,11 +241,11 @@ class CalicoNode(NodeNetwork):
                 for bird in self._birds.values():
                     await bird.configured.wait()
 
-    async def _follow_address(self, tunnels: TunnelAddresses) -> None:
-        """Update the Node when a new container has selected another address."""
+    async def _repeat_startup(self, tunnels: TunnelAddresses) -> None:
+        """Update the Node after the registration, or when a container selects another address."""
         while True:
-            await self._address_detected.wait()
-            self._address_detected.clear()
+            await self._start_again.wait()
+            self._start_again.clear()
             try:
                 await self._start(tunnels)
             except UsageError as error:  # another node has the address
@@ -377,7 +381,7 @@ class CalicoNode(NodeNetwork):
                 f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
             )
         if self._address != before:
-            self._address_detected.set()
+            self._start_again.set()
 
     def _veth_mtu(self, data: Mapping[str, str]) -> int:
         from podwire.agents.calico.node.system_pod import read_mtu

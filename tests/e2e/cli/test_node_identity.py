@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.e2e
 
-CLUSTER = "nodeNetwork: {cidr: 10.77.0.0/24}\nnodes: 1\ndns: false\n"
+CLUSTER = "nodeNetwork: {cidr: 10.77.0.0/24}\nnodes: 1\ndns: false\ncontrolTraffic: host\n"
 # Runs a node whose host address is the content of a file, until it executes itself again.
 MOVABLE = """
 import pathlib, sys
@@ -117,3 +118,21 @@ def test_a_node_restarts_in_place_when_its_host_address_changes(terminals: Termi
     assert field(podwire, "pid")["ann"] == terminals.running["ann"].pid
     until_pods_connect(podwire)
     assert identities(podwire) == before
+
+
+def test_a_calico_node_that_is_deleted_before_the_registration_is_restored(
+    terminals: Terminals,
+) -> None:
+    podwire, plane = terminals.podwire, terminals.running["controlplane"]
+    assert terminals.interrupt("bob") == 0
+    plane.send_signal(signal.SIGSTOP)
+    terminals.role("bob", *command(podwire, "bob"))
+    screen = terminals.screen("bob")
+    wait_for("Calico runs without the API server", lambda: "ready: felix" in screen.read_text())
+
+    # As kube-controllers does if it handles the deletion of the Node object late.
+    podwire.node("bob", "calicoctl", "delete", "node", "bob")
+    plane.send_signal(signal.SIGCONT)
+
+    wait_for("it is back", lambda: "bob" in podwire.node("bob", "calicoctl", "get", "nodes").out)
+    until_pods_connect(podwire)

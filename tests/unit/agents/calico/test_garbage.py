@@ -236,3 +236,17 @@ async def test_a_node_that_registers_and_is_deleted_between_two_syncs_is_removed
         view.notify("a")
         await controller.sync()
         assert not await resources.list("Node")
+
+
+async def test_a_deleted_node_that_registers_again_during_a_sync_keeps_its_resources() -> None:
+    async with cluster() as calico:
+        view = FakeKubernetes()
+        resources = ResourceClient(calico.store, calico.clock, random.Random(1))
+        controller = NodeController(view, calico.ipam, resources, calico.clock, logging.Logger("t"))
+        reference = {"orchRefs": [{"nodeName": "a", "orchestrator": "k8s"}]}
+        await resources.create(new_resource("Node", "a", reference))
+        view.notify("a")
+        first_read = iter([frozenset()])
+        view.nodes = lambda: next(first_read, frozenset("a"))
+        await controller.sync()
+        assert await resources.list("Node")
