@@ -128,7 +128,9 @@ class ControlServer:
         assert task is not None
         self._connections.add(task)
         try:
-            await self._serve(reader, writer)
+            # The listener may have accepted it just before ``close``.
+            if not self._is_closed:
+                await self._serve(reader, writer)
         except asyncio.CancelledError:
             if not self._is_closed:
                 raise

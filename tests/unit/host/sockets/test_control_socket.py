@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -201,3 +202,14 @@ async def test_unread_input_closes_the_connection_instead_of_being_lost(
         with pytest.raises(ControlError, match="the process disconnected"):
             await anext(stream)
     await server.close()
+
+
+async def test_a_connection_that_arrives_during_the_close_is_not_served() -> None:
+    server = ControlServer({"add": add}, LOG)
+    await server.close()
+    near, far = socket.socketpair()
+    with far:
+        reader, writer = await asyncio.open_connection(sock=near)
+        await asyncio.wait_for(server.accept(reader, writer), 10)
+        await writer.wait_closed()
+        assert far.recv(1) == b""
