@@ -55,7 +55,7 @@ class SeparateNode:
         is_new = name not in planned and name not in self._registry.read()
         if is_new:
             await self._objects.read()
-        with self._registry.registering(name) as stored:
+        async with self._registry.registering(name) as stored:
             known = stored.recovering(self._traces(stored.stored)) if is_new else stored
             if self._objects.nodes is not None:
                 known = known.with_existing({*self._objects.nodes, *self._without_kubelet})

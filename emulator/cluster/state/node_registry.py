@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING
+import time
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, flock
@@ -17,8 +19,12 @@ from podwire.emulator.cluster.state.directory import report_unwritable
 from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import AsyncIterator, Iterator, Mapping
     from pathlib import Path
+
+# A starting node holds the lock for milliseconds, unless it is suspended.
+LOCK_TIMEOUT_S: Final = 60.0
+LOCK_POLL_S: Final = 0.02
 
 
 class NodeRegistry:
@@ -53,13 +59,13 @@ class NodeRegistry:
             self.read()
         return self._nodes
 
-    @contextlib.contextmanager
-    def registering(self, name: str) -> Iterator[KnownNodes]:
+    @contextlib.asynccontextmanager
+    async def registering(self, name: str) -> AsyncIterator[KnownNodes]:
         """Lock the registry for ``write``; raise UsageError if a node of this name is running."""
         with report_unwritable(self._folder):
             self._folder.mkdir(mode=0o700, exist_ok=True)
             with _opened(self._folder / "lock") as lock:
-                flock(lock, LOCK_EX)
+                await self._lock(lock)
                 if not _try_lock(self._held.enter_context(_opened(self._lock_of(name)))):
                     raise UsageError(
                         f"node {name} is already running; stop it first, or give this one "
@@ -78,6 +84,16 @@ class NodeRegistry:
     def close(self) -> None:
         """Release the node's name."""
         self._held.close()
+
+    async def _lock(self, descriptor: int) -> None:
+        deadline = time.monotonic() + LOCK_TIMEOUT_S
+        while not _try_lock(descriptor):
+            if time.monotonic() >= deadline:
+                raise UsageError(
+                    f"{self._folder}: locked for {LOCK_TIMEOUT_S:g} s by another starting node; "
+                    "resume or stop the node that is suspended or paused"
+                )
+            await asyncio.sleep(LOCK_POLL_S)
 
     def _lock_of(self, name: str) -> Path:
         return self._folder / f"{name}.running"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
@@ -29,27 +29,35 @@ def plan(tmp_path: Path) -> ClusterPlan:
     return make_plan(load_spec("ipFamily: dual"), tmp_path, 77)
 
 
-def register(plan: ClusterPlan, name: str) -> None:
-    registry = NodeRegistry(plan.directory)
-    with contextlib.closing(registry), registry.registering(name) as known:
-        registry.write(known.with_node(allocate(plan, NodeRequest(name), known)))
+async def register(plan: ClusterPlan, name: str) -> None:
+    with contextlib.closing(NodeRegistry(plan.directory)) as registry:
+        async with registry.registering(name) as known:
+            await asyncio.sleep(0)  # lets the others run between the read and the write
+            registry.write(known.with_node(allocate(plan, NodeRequest(name), known)))
 
 
-def test_ten_concurrent_nodes_get_different_addresses(plan: ClusterPlan) -> None:
-    with ThreadPoolExecutor(10) as pool:
-        list(pool.map(register, [plan] * 10, "abcdefghij"))
+async def test_the_wait_for_a_suspended_node_is_limited(plan: ClusterPlan, monkeypatch) -> None:
+    monkeypatch.setattr("podwire.emulator.cluster.state.node_registry.LOCK_TIMEOUT_S", 0)
+    with contextlib.closing(NodeRegistry(plan.directory)) as registry:
+        async with registry.registering("a"):
+            with pytest.raises(UsageError, match="by another starting node"):
+                await register(plan, "b")
+
+
+async def test_ten_concurrent_nodes_get_different_addresses(plan: ClusterPlan) -> None:
+    await asyncio.gather(*(register(plan, name) for name in "abcdefghij"))
     stored = NodeRegistry(plan.directory).read().values()
     assert len({value for each in stored for value in (each.ip, each.ip6, each.host)}) == 30
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"a": {}}', '{"a": {"ip": 5}}', '{"../a": {}}'])
-def test_a_damaged_file_stops_only_starting_nodes(plan: ClusterPlan, text: str) -> None:
-    register(plan, "a")
+async def test_a_damaged_file_stops_only_starting_nodes(plan: ClusterPlan, text: str) -> None:
+    await register(plan, "a")
     running = NodeRegistry(plan.directory)
     before = running.latest()
     (plan.directory / "addresses/nodes.json").write_text(text)
     with pytest.raises(UsageError, match=r"nodes\.json: cannot be read .* remove it"):
-        register(plan, "b")
+        await register(plan, "b")
     assert running.latest() == before
 
 
