@@ -14,6 +14,7 @@ from podwire.emulator.cli.components.cluster_options import given_settings, plan
 from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
 from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
+from podwire.emulator.cluster.spec.cluster_file import stated_text
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS, SharedSettings
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.settings_file import read_settings
@@ -99,7 +100,8 @@ class Adoption:
         settings = self._given.adopting(self._stored or DEFAULT_SETTINGS)
         access = settings.etcd_access
         if access.user and access != self._given.etcd_access:
-            access = replace(access, password=os.environ.get(PASSWORD_VARIABLE, ""))
+            in_file = stated_text(settings.text, "etcd", "password") or ""
+            access = replace(access, password=os.environ.get(PASSWORD_VARIABLE, in_file))
             if not access.password and not networks.find(str(settings.network)).discovers_nodes:
                 raise UsageError(
                     f"the control plane uses the etcd user {access.user!r}, whose password is not "

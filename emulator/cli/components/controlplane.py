@@ -32,6 +32,7 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     import argparse
 
+    from podwire.emulator.cli.components.fault_switch import FaultSwitch
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
@@ -65,7 +66,7 @@ def run(args: argparse.Namespace) -> int:
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
         if not _is_running(plan):
             # Before the credentials, for which the nodes wait.
-            write_settings(plan.directory, settings)
+            write_settings(plan, settings)
         credentials = write_credentials(plan)
         config = controlplane_config(plan, credentials, with_feeds)
         config = with_dns_spread(config, plan)
@@ -76,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
         if credentials.ca_expired_at is not None:
             print(renewal_note(credentials.ca_expired_at), flush=True)
 
-        async def component(env: RoleEnv) -> None:
+        async def component(env: RoleEnv, _switch: FaultSwitch) -> None:
             await _serve(plan, config, env)
 
         return run_in_terminal(component, "controlplane", directory, args.command_line)

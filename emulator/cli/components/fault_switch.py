@@ -103,17 +103,14 @@ class FaultSwitch:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        """Remove the sockets.  A signal cancels a component, which returns only to restart."""
+        """Remove the sockets, and record why the component has ended."""
         if self._task is not None:
             self._task.cancel()
         for listener in self._listeners:
             asyncio.get_running_loop().remove_reader(listener)
             listener.close()
         self._remove_switches()
-        if error is None:
-            self._record_end("restarting")
-        else:
-            self._record_end("failed" if isinstance(error, Exception) else "stopped")
+        self._record_end("failed" if isinstance(error, Exception) else "stopped")
 
     def _record_end(self, phase: Phase) -> None:
         for recorder in self._recorders:
@@ -236,6 +233,12 @@ class FaultSwitch:
                 os.kill(pid, signal.SIGKILL)
                 os.waitpid(pid, 0)
 
+    def restart(self, options: Sequence[str] = ()) -> NoReturn:
+        """Execute the command line again with further options, without stopping the component."""
+        self._record_end("restarting")
+        self._kill_children()
+        self._execute(options)
+
     def _restart(self, client: socket.socket) -> NoReturn:
         self._record_end("restarting")
         self._kill_children()
@@ -243,7 +246,11 @@ class FaultSwitch:
         for listener in self._listeners:
             listener.close()
         _send(client, self._state())
-        os.execv(sys.executable, [sys.executable, "-m", "podwire", *self._command_line])
+        self._execute(())
+
+    def _execute(self, options: Sequence[str]) -> NoReturn:
+        subcommand, *given = self._command_line
+        os.execv(sys.executable, [sys.executable, "-m", "podwire", subcommand, *options, *given])
 
     def _exit(self, stopped_by: str) -> NoReturn:
         """Exit without running the component again: a dead machine sends no goodbyes."""

@@ -24,12 +24,11 @@ from podwire.emulator.host.sockets.health import answering_health_checks
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
     from pathlib import Path
 
     from podwire.emulator.cli.components.recorder import Recorder
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.process import Component
     from podwire.emulator.host.role import RoleEnv
 
 
@@ -64,7 +63,10 @@ def check_ip(flag: str, text: str) -> str:
 
 
 def run_in_terminal(
-    component: Component, name: str, directory: ClusterDirectory, command_line: Sequence[str]
+    component: Callable[[RoleEnv, FaultSwitch], Awaitable[None]],
+    name: str,
+    directory: ClusterDirectory,
+    command_line: Sequence[str],
 ) -> int:
     """Run a component until Ctrl-C or until its directory is removed; its log goes to stderr."""
 
@@ -87,7 +89,7 @@ def run_in_terminal(
                     control = directory.sockets / f"{name}{CONTROL_SUFFIX}"
                     recording = _record_status(recorder, control, is_ready)
                     tasks.append(group.create_task(recording, name="record"))
-                await component(own_env)
+                await component(own_env, switch)
                 for task in tasks:
                     task.cancel()
 

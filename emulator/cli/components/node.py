@@ -6,8 +6,7 @@ import asyncio
 import contextlib
 import datetime
 import os
-import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.adoption import Adoption
@@ -28,7 +27,9 @@ from podwire.emulator.net.addr import IP_MAX, is_multicast, parse_ip
 if TYPE_CHECKING:
     import argparse
     import logging
+    from collections.abc import Callable
 
+    from podwire.emulator.cli.components.fault_switch import FaultSwitch
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.state.pki import CertificateFiles
     from podwire.emulator.host.role import RoleEnv
@@ -75,28 +76,21 @@ def run(args: argparse.Namespace) -> int:
     ip = None if args.ip is None else parse_ip(check_ip("--ip", args.ip))
     if ip is not None:
         check_given_ip(plan.spec, name, ip)
-    is_restarting = False
     with (
         join_cluster(plan, name, host or plan.nodes[0].host, plan.api_host) as (plan, directory),
         contextlib.closing(NodeRegistry(plan.directory)) as registry,
     ):
         adoption.plan = plan
 
-        async def component(env: RoleEnv) -> None:
-            nonlocal is_restarting
-            reason = await _serve(args, adoption, NodeRequest(name, ip, host), registry, env)
-            env.log.warning("%s; restarting", reason)
-            is_restarting = True
+        async def component(env: RoleEnv, switch: FaultSwitch) -> None:
+            def restart(reason: str) -> NoReturn:
+                env.log.warning("%s; restarting", reason)
+                # A container's name may be unknown at its new address.
+                switch.restart(() if args.name else (f"--name={name}",))
 
-        code = run_in_terminal(component, name, directory, args.command_line)
-        if is_restarting:
-            # A container's name may be unknown at its new address.
-            named = () if args.name else (f"--name={name}",)
-            subcommand, *options = args.command_line
-            os.execv(
-                sys.executable, [sys.executable, "-m", "podwire", subcommand, *named, *options]
-            )
-        return code
+            await _serve(args, adoption, NodeRequest(name, ip, host), registry, env, restart)
+
+        return run_in_terminal(component, name, directory, args.command_line)
 
 
 def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
@@ -125,28 +119,28 @@ async def _serve(
     request: NodeRequest,
     registry: NodeRegistry,
     env: RoleEnv,
-) -> str:
-    """Run the node until its host address or its settings are outdated, and return the reason."""
+    restart: Callable[[str], NoReturn],
+) -> None:
+    """Run the node, and restart it when its host address or its settings are outdated."""
     from podwire.emulator.cluster.components.separate_node import SeparateNode
 
     await adoption.settle(args.wait, env.log)
     plan = adoption.plan
     if _underlay(plan, args.underlay) != request.host:
-        return f"the route to the API server at {plan.api_host} has another source address"
+        restart(f"the route to the API server at {plan.api_host} has another source address")
     separate = SeparateNode(plan, request, registry)
     node = await separate.register(env.log)
     certificate = kubelet_certificate(plan, node, env.log)
     env = env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open")
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(separate.run(node, certificate, args.show, env), name="node")
+        group.create_task(separate.run(node, certificate, args.show, env), name="node")
         watches = [group.create_task(adoption.until_outdated(), name="node.settings")]
         if args.underlay is None and request.host is not None:
             moved = until_moved(request.host, plan.api_host)
             watches.append(group.create_task(moved, name="node.address"))
         done, _ = await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
-        for task in (running, *watches):
-            task.cancel()
-    return done.pop().result()
+        # Stopping the node first would wait for the connections from its lost address to close.
+        restart(done.pop().result())
 
 
 def kubelet_certificate(plan: ClusterPlan, node: NodePlan, log: logging.Logger) -> CertificateFiles:

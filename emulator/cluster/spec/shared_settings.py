@@ -11,8 +11,9 @@ from podwire.emulator.cluster.spec.cluster_file import stated_text
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
-# The fields of a cluster file for the passwords of etcd and Weave, and for the keys of gossip.
-_SECRET_FIELD: Final = re.compile("password|encryption", re.IGNORECASE)
+# The fields of a cluster file for the passwords of etcd and Weave, and for the keys of gossip;
+# etcd's user can have the form NAME:PASSWORD.
+_SECRET_FIELD: Final = re.compile(r"password|encryption|user\W*:[^,}\n]*:", re.IGNORECASE)
 
 
 class SharedSettings(NamedTuple):
@@ -33,7 +34,11 @@ class SharedSettings(NamedTuple):
         # The other's options override its cluster file, also where both have that file.
         network, family = stated_network(None if self.text == other.text else self.text)
         with_file = self if self.text else other
-        has_own_etcd = bool(self.etcd_endpoints) or self.etcd_access != NO_ACCESS
+        has_own_etcd = (
+            bool(self.etcd_endpoints)
+            or self.etcd_access != NO_ACCESS
+            or any(stated_text(self.text, "etcd", field) for field in ("user", "cacert", "cert"))
+        )
         return SharedSettings(
             with_file.file,
             with_file.text,

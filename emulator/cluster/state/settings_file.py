@@ -17,14 +17,17 @@ from podwire.etcd.core.access import EtcdAccess
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
 _FILE: Final = f"{ADDRESSES}/controlplane.json"
 
 
-def write_settings(directory: Path, settings: SharedSettings) -> None:
+def write_settings(plan: ClusterPlan, settings: SharedSettings) -> None:
     """Store the settings without their secrets; raise UsageError."""
+    directory = plan.directory
     document = settings.without_secrets()._asdict()
     document["file"] = settings.file and os.path.realpath(settings.file)
-    document["etcd_access"] = with_absolute_files(settings.etcd_access).shown()
+    document["etcd_access"] = with_absolute_files(plan.spec.etcd_access).shown()
     with report_unwritable(directory):
         (directory / ADDRESSES).mkdir(mode=0o700, exist_ok=True)
         replace_file(directory / _FILE, json.dumps(document, indent=2).encode() + b"\n")

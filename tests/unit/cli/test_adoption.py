@@ -14,7 +14,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components import adoption, node
 from podwire.emulator.cli.components.adoption import Adoption
-from podwire.emulator.cli.components.cluster_options import given_settings
+from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
 from podwire.emulator.cluster.state.settings_file import write_settings
 from podwire.emulator.host.sockets.control import ControlServer
@@ -52,7 +52,8 @@ def parse(options: str) -> argparse.Namespace:
 
 
 def control_plane_ran(options: str) -> None:
-    write_settings(Path("podwire"), given_settings(parse(options))[1].adopting(DEFAULT_SETTINGS))
+    settings = given_settings(parse(options))[1].adopting(DEFAULT_SETTINGS)
+    write_settings(plan_with("podwire", settings, is_open=False), settings)
 
 
 @pytest.mark.parametrize(("options", "nodes"), [("", 5), ("flannel", 5), ("plain", 7)])
@@ -117,9 +118,23 @@ def test_no_password_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(UsageError, match="pass it to this node too"):
         Adoption(parse(""))
 
-    control_plane_ran("--user root:hunter2")
+    Path("inline").write_text("etcd: {endpoints: ['http://e:1'], user: 'root:hunter2'}")
+    control_plane_ran("inline")
+    assert "hunter2" not in Path("podwire/addresses/controlplane.json").read_text()
     with pytest.raises(UsageError, match="set PODWIRE_ETCD_PASSWORD"):
         Adoption(parse(""))
     monkeypatch.setenv("PODWIRE_ETCD_PASSWORD", "hunter2")
     access = Adoption(parse("")).plan.spec.etcd_access
     assert (access.user, access.password) == ("root", "hunter2")
+
+
+def test_relative_paths_are_those_of_the_control_plane(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = "etcd: {endpoints: ['https://e:1'], cacert: ca.crt, user: root, password: hunter2}"
+    Path("tls").write_text(text)
+    control_plane_ran("tls")
+    expected = str(Path("ca.crt").absolute())
+    monkeypatch.chdir("podwire")
+    access = Adoption(parse("")).plan.spec.etcd_access
+    assert (access.cacert, access.password) == (expected, "hunter2")
+    Path("own").write_text(text.replace("root", "node"))
+    assert Adoption(parse("own")).plan.spec.etcd_access.user == "node"
