@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 from podwire.emulator.base.commands import DEFAULT_CLUSTER, suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.components.recorder import Recorder
-from podwire.emulator.cluster.state.start_records import RecordFolder
+from podwire.emulator.cluster.state.start_records import RecordFiles
 from podwire.emulator.cluster.state.switches import mark_stopped, short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
 
@@ -84,7 +84,7 @@ class FaultSwitch:
                 if probe.connect_ex(address) in (0, errno.EAGAIN):
                     listener.close()
                     return None
-                recorder = Recorder(self._name, self._command_line, RecordFolder(path))
+                recorder = Recorder(self._name, self._command_line, RecordFiles(path))
                 self._recorders.append(recorder)
                 path.unlink(missing_ok=True)
                 listener.bind(address)

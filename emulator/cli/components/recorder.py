@@ -19,7 +19,7 @@ from podwire.emulator.cluster.state.start_records import (
     Container,
     StartRecord,
     Terminal,
-    all_folders,
+    all_records,
 )
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.host.watched_process import identity
@@ -27,7 +27,7 @@ from podwire.emulator.host.watched_process import identity
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.cluster.state.start_records import AddressState, Phase, RecordFolder
+    from podwire.emulator.cluster.state.start_records import AddressState, Phase, RecordFiles
 
 # The fields of a status that remain true while the component does not respond.
 LASTING_FIELDS: Final = (
@@ -40,10 +40,10 @@ LASTING_FIELDS: Final = (
 class Recorder:
     """Writes a component's record and heartbeat until ``close``; raises OSError if it cannot."""
 
-    def __init__(self, name: str, arguments: Sequence[str], folder: RecordFolder) -> None:
+    def __init__(self, name: str, arguments: Sequence[str], files: RecordFiles) -> None:
         self._name = name
-        self._folder = folder
-        self._heartbeat = folder.lock()
+        self._files = files
+        self._heartbeat = files.lock()
         self._writing = threading.Lock()
         self._closed = threading.Event()
         self._record = StartRecord(
@@ -54,7 +54,7 @@ class Recorder:
         )
         # The command of the previous start, until this one is known to work.
         self._working_launch: Terminal | None = None
-        if earlier := folder.read():
+        if earlier := files.read():
             self._continue_from(earlier)
         self._update()
         threading.Thread(target=self._beat, name="heartbeat", daemon=True).start()
@@ -90,7 +90,7 @@ class Recorder:
         with self._writing, contextlib.suppress(OSError):
             self._record = self._record._replace(**fields)
             if not self._closed.is_set():
-                self._folder.write(self._record)
+                self._files.write(self._record)
 
     def _beat(self) -> None:
         """Run in a thread, which continues while the event loop is busy or blocked by a fault."""
@@ -125,13 +125,13 @@ def wait_for_network(arguments: Sequence[str]) -> None:
     container = own_container(arguments[0])
     if container is None:
         return
-    for folder in all_folders():
-        record = folder.read()
+    for files in all_records():
+        record = files.read()
         if record is None or not _is_same_container(container, record.launch):
             continue
         if _is_disconnected(record):
-            name = "etcd" if arguments[0] == "etcd" else folder.switch.name
-            recorder = Recorder(name, arguments, folder)
+            name = "etcd" if arguments[0] == "etcd" else files.switch.name
+            recorder = Recorder(name, arguments, files)
             while _is_disconnected(record):
                 time.sleep(HEARTBEAT_S)
             recorder.close("restarting")

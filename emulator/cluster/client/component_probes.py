@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.outages import ended, outage_of, refusing_etcd
-from podwire.emulator.cluster.state.start_records import RecordFolder
+from podwire.emulator.cluster.state.start_records import RecordFiles
 from podwire.emulator.cluster.state.switches import ask, etcd_switches, find_etcd_switch
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.supervisor_messages import has_exited
@@ -42,13 +42,13 @@ class Probed(NamedTuple):
 
 async def probe(name: str, switch: Path, control: Path | None, timeout_s: float) -> Probed:
     """Return the state of a component; etcd has no ``control`` socket."""
-    folder = RecordFolder(switch)
-    seen = folder.observe()
+    files = RecordFiles(switch)
+    seen = files.observe()
     outage = outage_of(name, seen) if seen else None
     response = None
     if outage is None or outage["state"] != "frozen":
         response = await _request(switch, control, timeout_s)
-        seen = folder.observe()
+        seen = files.observe()
         if seen and not seen.is_alive and response:
             seen = None  # an earlier release runs the component now
         outage = outage_of(name, seen) if seen else None
@@ -95,7 +95,7 @@ async def _request(switch: Path, control: Path | None, timeout_s: float) -> dict
 
 async def probe_etcd(endpoints: Sequence[str], timeout_s: float) -> Probed:
     """Return the state of etcd; only a ``podwire etcd`` with this home has a process."""
-    recorded = (each for each in etcd_switches(endpoints) if RecordFolder(each).read())
+    recorded = (each for each in etcd_switches(endpoints) if RecordFiles(each).read())
     switch = find_etcd_switch(endpoints) or next(recorded, None)
     if switch is None:
         # With TLS, etcd would log a warning for each connection without a handshake.
@@ -107,7 +107,7 @@ async def probe_etcd(endpoints: Sequence[str], timeout_s: float) -> Probed:
     probed = await probe("etcd", switch, None, timeout_s)
     if has_exited(probed.entry.get("outage")) and "accepted" in await _connect_to_all(endpoints):
         # Another etcd has taken its place.
-        RecordFolder(switch).remove()
+        RecordFiles(switch).remove()
         return Probed({})
     # The status shows its endpoints instead.
     probed.entry.pop("underlay", None)

@@ -12,7 +12,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.cluster.client.component_probes import probe, probe_etcd
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
-from podwire.emulator.cluster.state.start_records import RecordFolder, cluster_folders
+from podwire.emulator.cluster.state.start_records import RecordFiles, cluster_records
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 from podwire.emulator.cluster.state.switches import (
     stopped_components,
@@ -114,21 +114,21 @@ async def status_of_components(
     return cast("ClusterStatus", document)
 
 
-def _with_control_socket(folder: Path) -> set[str]:
-    return {path.stem for path in folder.glob(f"*{CONTROL_SUFFIX}")}
+def _with_control_socket(sockets: Path) -> set[str]:
+    return {path.stem for path in sockets.glob(f"*{CONTROL_SUFFIX}")}
 
 
 def _ever_started(directory: Path) -> set[str]:
-    recorded = {folder.switch.name for folder in cluster_folders(directory)}
+    recorded = {files.switch.name for files in cluster_records(directory)}
     return recorded.union(stopped_components(directory))
 
 
 def _forget(switch: Path, control: Path) -> None:
     """Remove the files of a node that will not return."""
-    folder = RecordFolder(switch)
+    files = RecordFiles(switch)
     # Without a record, no lock protects the sockets of a node that has started meanwhile.
-    if folder.read() or switch.is_file():
-        folder.remove(switch, control)
+    if files.read() or switch.is_file():
+        files.remove(switch, control)
 
 
 def _is_alive(entry: dict[str, Any]) -> bool:

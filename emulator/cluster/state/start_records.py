@@ -1,6 +1,6 @@
 """Stores how each separately started component was started, and shows whether it is alive.
 
-A component has a folder next to its switch, with its ``StartRecord`` and a heartbeat file.  It
+A component has a directory next to its switch, with its ``StartRecord`` and a heartbeat file.  It
 locks that file while its process exists, and a thread touches it while the process runs.  Unlike a
 PID, both work across containers: a dead process has no lock, a frozen one has an old heartbeat, and
 one that is only busy has a recent one.
@@ -95,7 +95,7 @@ class Observation(NamedTuple):
     is_suspended: bool | None = None
 
 
-class RecordFolder:
+class RecordFiles:
     """The files of the component that has this switch."""
 
     def __init__(self, switch: Path) -> None:
@@ -167,36 +167,36 @@ def _is_locked(descriptor: int) -> bool:
     return False
 
 
-def _folders(parent: Path, pattern: str) -> list[RecordFolder]:
+def _matching(parent: Path, pattern: str) -> list[RecordFiles]:
     paths = sorted(parent.glob(pattern + SUFFIX))
-    return [RecordFolder(path.with_name(path.name.removesuffix(SUFFIX))) for path in paths]
+    return [RecordFiles(path.with_name(path.name.removesuffix(SUFFIX))) for path in paths]
 
 
-def cluster_folders(directory: Path) -> list[RecordFolder]:
-    """Return the folders of a cluster's control plane and nodes."""
-    return _folders(directory / SWITCHES, "*")
+def cluster_records(directory: Path) -> list[RecordFiles]:
+    """Return the files of a cluster's control plane and nodes."""
+    return _matching(directory / SWITCHES, "*")
 
 
-def all_folders() -> list[RecordFolder]:
-    """Return the folders of all components with this home."""
-    return [*_folders(home(), ".etcd-*"), *_folders(home(), f"*/{SWITCHES}/*")]
+def all_records() -> list[RecordFiles]:
+    """Return the files of all components with this home."""
+    return [*_matching(home(), ".etcd-*"), *_matching(home(), f"*/{SWITCHES}/*")]
 
 
 def remove_unused_etcd_records() -> None:
     """Remove the records of stopped etcd servers that no cluster uses."""
     used: set[Path] = set()
-    for folder in _folders(home(), f"*/{SWITCHES}/*"):
-        if record := folder.read():
+    for files in _matching(home(), f"*/{SWITCHES}/*"):
+        if record := files.read():
             used.update(etcd_switches(record.status.get("etcd_endpoints", ())))
-    for folder in _folders(home(), ".etcd-*"):
-        if folder.switch not in used:
-            folder.remove()
+    for files in _matching(home(), ".etcd-*"):
+        if files.switch not in used:
+            files.remove()
 
 
 def compose_command(directory: Path, *arguments: str) -> Command | None:
     """Return a command for the cluster's Compose project; None if Compose did not start it."""
-    for folder in cluster_folders(directory):
-        record = folder.read()
+    for files in cluster_records(directory):
+        record = files.read()
         if record and isinstance(record.launch, Container) and record.launch.service:
             return record.launch.compose(*arguments)
     return None

@@ -10,7 +10,7 @@ import pytest
 from podwire.emulator.cli.components.launch import in_terminal
 from podwire.emulator.cli.components.recorder import Recorder
 from podwire.emulator.cluster.client.component_probes import probe, probe_etcd
-from podwire.emulator.cluster.state.start_records import RecordFolder, remove_unused_etcd_records
+from podwire.emulator.cluster.state.start_records import RecordFiles, remove_unused_etcd_records
 from podwire.emulator.cluster.state.switches import etcd_switch, short_address, switch_of
 
 if TYPE_CHECKING:
@@ -53,18 +53,18 @@ def test_a_command_that_reads_a_pipe_cannot_be_repeated() -> None:
 
 
 async def test_a_failed_start_keeps_the_command_that_worked(switch: Path) -> None:
-    Recorder("a", ["node", "right.yaml"], RecordFolder(switch)).close("stopped")
-    Recorder("a", ["node", "wrong.yaml"], RecordFolder(switch)).close("failed")
+    Recorder("a", ["node", "right.yaml"], RecordFiles(switch)).close("stopped")
+    Recorder("a", ["node", "wrong.yaml"], RecordFiles(switch)).close("failed")
     entry, _ = await probe("a", switch, None, 1)
     assert entry["outage"]["command"].endswith(" node right.yaml")
 
 
 async def test_a_busy_component_has_no_outage_and_keeps_its_record(switch: Path) -> None:
-    recorder = Recorder("a", ["node"], RecordFolder(switch))
+    recorder = Recorder("a", ["node"], RecordFiles(switch))
     with socket.socket(socket.AF_UNIX) as silent, short_address(switch) as address:
         silent.bind(address)
         silent.listen()
-        RecordFolder(switch).remove(switch)
+        RecordFiles(switch).remove(switch)
         entry, record = await probe("a", switch, None, 0.01)
     recorder.close("stopped")
     assert record is not None
@@ -78,19 +78,19 @@ async def test_another_etcd_replaces_the_record_of_a_stopped_one(switch: Path) -
         host, port = server.getsockname()
         endpoints = [f"http://{host}:{port}"]
         assert not (await probe_etcd(endpoints, 1)).entry["outage"]["command"]
-        folder = RecordFolder(etcd_switch(host, port))
-        Recorder("etcd", ["etcd"], folder).close("stopped")
+        files = RecordFiles(etcd_switch(host, port))
+        Recorder("etcd", ["etcd"], files).close("stopped")
         assert (await probe_etcd(endpoints, 1)).entry["outage"]["command"].endswith(" etcd")
         server.listen()
         assert (await probe_etcd(endpoints, 1)).entry == {}
-        assert folder.read() is None
+        assert files.read() is None
 
 
 def test_a_stopped_etcd_keeps_its_record_only_for_a_cluster(switch: Path) -> None:
-    used, unused = (RecordFolder(etcd_switch("db", port)) for port in (1, 2))
-    for folder in (used, unused):
-        Recorder("etcd", ["etcd"], folder).close("stopped")
-    node = Recorder("a", ["node"], RecordFolder(switch))
+    used, unused = (RecordFiles(etcd_switch("db", port)) for port in (1, 2))
+    for files in (used, unused):
+        Recorder("etcd", ["etcd"], files).close("stopped")
+    node = Recorder("a", ["node"], RecordFiles(switch))
     node.remember({"ready": True, "underlay": "", "etcd_endpoints": ["http://db:1"]})
     node.close("stopped")
     remove_unused_etcd_records()
