@@ -140,7 +140,7 @@ def supervisor_of(status: ClusterStatus) -> SupervisorClient:
         from podwire.emulator.cluster.state.start_records import compose_command
 
         directory = cluster_directory(status["name"])
-        scale = compose_command(directory, "up", "-d", "--scale", "node=N")
+        scale = compose_command(directory, "up", "-d", "--no-recreate", "--scale", "node=N")
         raise UsageError(
             "the components of this cluster were started separately: stop or start each one in "
             f"its terminal or container, and add a node with '{scale or 'podwire node'}'"

@@ -121,7 +121,8 @@ def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
     """Return the remedy for an outage; its command comes last, where it is easy to copy."""
     alternatives = []
     if "recreate" in outage:
-        alternatives.append(f"if it no longer exists: {outage['recreate']}")
+        advice = "if it no longer exists, set the PODWIRE_ variables of the first 'up', and run"
+        alternatives.append(f"{advice}: {outage['recreate']}")
     node = outage.get("node_name", name)
     if has_exited(outage) and evidence.get("Node", node) is not None:
         delete = Command("kubectl delete node", (node,))
