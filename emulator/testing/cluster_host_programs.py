@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
@@ -23,7 +24,6 @@ from podwire.emulator.testing.serving import host_programs
 from podwire.emulator.testing.watches import time_limit
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import AsyncGenerator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -77,6 +77,8 @@ class ClusterHostPrograms(ClusterPrograms):
                 ready_port = listening if host_programs.may_delay_readiness(service) else None
             new = program_pod(name, namespace, labels, await self._prepare_pod(node))
             pod = await self._program_pod(stack, host_program_pod(new, ready_port, service_account))
+            if self._machines.run_id:  # its node may be in a container, or on another machine
+                await asyncio.to_thread(host_programs.check_joinable, pod)
             process = await stack.enter_async_context(host_programs.kept(pod, argv, **options))
             if listening is not None:
                 missing = f"{argv[0]} runs as pod/{name}, but did not listen on port {listening}"

@@ -51,6 +51,24 @@ def check_command(argv: Sequence[str], options: Mapping[str, Any]) -> None:
         raise UsageError(f"run: {word!r} was not found, or is not executable")
 
 
+def check_joinable(pod: Pod) -> None:
+    """Raise UsageError if a pod's node cannot run a program of this host; it blocks."""
+    from podwire.emulator.cluster.client.pod_namespace import join_pod
+
+    try:
+        found = join_pod(pod.cluster, pod.name, pod.namespace)
+    except PodwireError as error:
+        raise UsageError(
+            f"run: the node of pod/{pod.name} cannot run a program of this host, so use serve() or "
+            f"another node=: {error}"
+        ) from None
+    if found is not None:
+        connection, joined = found
+        connection.close()
+        os.close(joined.user_namespace)
+        os.close(joined.network)
+
+
 def service_ports(port: int | None, ports: Sequence[int]) -> list[int]:
     """Return the ports of a program's Service; raises UsageError."""
     if not isinstance(ports, list | tuple | range):

@@ -188,6 +188,18 @@ async def test_programs_run_beside_the_users_pods_of_the_same_names(user: User) 
         assert packets
 
 
+async def test_a_host_program_is_rejected_with_the_reason_of_its_node(
+    user: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def join_pod(*_: object) -> None:
+        raise podwire.PodwireError("this container is not allowed to create namespaces")
+
+    monkeypatch.setattr("podwire.emulator.cluster.client.pod_namespace.join_pod", join_pod)
+    async with Cluster.attach(user.name) as cluster:
+        with pytest.raises(UsageError, match=r"run: the node of pod/idle .* create namespaces"):
+            await cluster.run([sys.executable], name="idle").__aenter__()
+
+
 async def test_objects_of_all_clients_are_removed_but_not_the_users_new_ones(user: User) -> None:
     async with Cluster.attach(user.name) as cluster:
         own = f"--kubeconfig={cluster.kubeconfig}"
