@@ -149,8 +149,10 @@ class GossipWatcher:
 
     def _name_at(self, ip: int, messages: Sequence[object]) -> str:
         """Name the member at an address; a new one is named only in its own messages."""
-        records = [each for each in self._member().members() if each.state is not MemberState.LEFT]
-        records += [r for each in messages if isinstance(each, PushPull) for r in each.members]
+        records = [r for each in messages if isinstance(each, PushPull) for r in each.members]
+        records += [each for each in self._member().members() if each.state is not MemberState.LEFT]
+        # A joining node may have another member's former address, and then its own list is right.
+        records.sort(key=lambda record: record.state in GONE)
         known = [(each.name, each.ip, each.meta) for each in records]
         known += [(each.node, each.ip, each.meta) for each in messages if isinstance(each, Alive)]
         for name, real, meta in known:
