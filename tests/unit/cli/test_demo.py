@@ -26,7 +26,14 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
 
     monkeypatch.setattr(Demo, "run", steps)
     arguments: Any = SimpleNamespace(
-        name="mine", network="flannel", keep=keep, tmux=False, detach=False, nodes=None, racks=None
+        name="mine",
+        network="flannel",
+        keep=keep,
+        tmux=False,
+        show=None,
+        detach=False,
+        nodes=None,
+        racks=None,
     )
     return demo.run(arguments)
 
