@@ -5,7 +5,7 @@ from __future__ import annotations
 from podwire.agents.gossip.core.links.report import Report, with_report
 from podwire.agents.gossip.core.narration import advertisements, is_refutation, relayed_pairs
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
-from podwire.agents.gossip.core.tags import LINKS, NodeTags, emit_tags, parse_tags
+from podwire.agents.gossip.core.tags import ALL_LINKS_OK, LINKS, NodeTags, emit_tags, parse_tags
 from podwire.emulator.net.addr import Prefix, parse_ip
 
 BASE = parse_ip("127.1.1.0")
@@ -36,7 +36,7 @@ def test_only_what_has_changed_is_described():
     assert described(node(1, 2), node(1)) == ["no longer advertises a faulty link"]
     assert not described(node(1, 2), node(1, 2, state=MemberState.SUSPECT))
     assert not described(None, node(1, state=MemberState.DEAD))
-    assert not described(None, node(1)._replace(meta=b"\xff\xc1 not tags"))
+    assert not described(node(1), node(1)._replace(meta=b"\xff\xc1 not tags"))
 
 
 def test_a_refutation_is_a_newer_sign_of_life_of_a_suspect():
@@ -56,4 +56,6 @@ def test_only_the_relay_that_the_ends_choose_names_them():
     assert relays(node(2)) == {"n2": [("n1", "n4")]}
     for state in (MemberState.SUSPECT, MemberState.DEAD):
         assert relays(node(2, state=state)) == {"n3": [("n1", "n4")]}
+    serf_agent = node(2)._replace(meta=emit_tags({LINKS: ALL_LINKS_OK}))
+    assert relays(serf_agent) == {"n3": [("n1", "n4")]}
     assert relays(node(2, has_report=False)) == {"n3": [("n1", "n4")]}
