@@ -87,6 +87,8 @@ def test_the_status_and_the_counters_of_rollouts_are_not_undone() -> None:
         (Created(0, PODS, "sites.a.org"), Created(0, "/apis/a.org/v1/sites", "x"), False),
         (edit(1), edit(2), True),
         (edit(2), edit(1), False),
+        (edit(1), edit(1), False),
+        (StoredFaults(0, "run"), edit(1), False),
         (edit(1), edit(2, "other"), False),
         (edit(1), Created(2, PODS, "web", "u"), False),
         (FailedMachine(0, "a", "hang", 0), FailedMachine(1, "a", "hang", 0), True),
