@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import random
 import re
 import socket
 from typing import TYPE_CHECKING, Any, cast
@@ -24,6 +25,7 @@ from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags
 from podwire.agents.gossip.node.command import SERF
 from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.loopback_block import block_of
 from tests.support.networks.gossip_daemons import HostNetwork, running_member
 from tests.support.networks.serf_agent import serf_agent
@@ -137,6 +139,7 @@ async def compare_clients(serf: SerfAgent, host: str, events: list[Any]) -> None
         theirs = await asyncio.to_thread(serf.program.run, verb, address, *rest)
         shell, out, err = make_context()
         shell.network = network
+        shell.kernel = Kernel("client", clock=lambda: 0.0, rng=random.Random(1))
         status = await SERF.run(shell, ["serf", verb, address, *rest])
         ours = out.text + err.text
         assert status in (0, 1)
