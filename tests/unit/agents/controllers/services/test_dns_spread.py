@@ -111,3 +111,7 @@ def test_dns_is_spread_when_two_nodes_serve() -> None:
     assert not is_spread(BOTH)
     assert not is_spread([pod("one"), pod("two", on="b", ready=False)])
     assert is_spread([pod("one"), pod("two", on="b")])
+
+
+def test_pods_that_wait_for_the_scheduler_are_not_deleted() -> None:
+    assert moved(pods=[pod(name, on="", ready=False) for name in ("one", "two")]) is None
