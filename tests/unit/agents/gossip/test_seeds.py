@@ -141,3 +141,11 @@ def test_only_a_failed_member_that_is_no_longer_a_seed_counts_as_left() -> None:
     own.places = {1: 1, 4: 4}
     own.run_to(1)
     assert [each.state for each in own.table.records()] == [ALIVE, LEFT, ALIVE, DEAD, DEAD]
+
+
+def test_a_members_ping_causes_a_lookup_only_if_it_is_from_a_new_address() -> None:
+    own = Node(node(2))
+    own.places[2] = 8
+    for source in (2, 8):
+        own.joiner.pinged(Ping(1, "n1", source, PORT, "n2"), 0.0)
+        assert own.seeds.by_name["n2"].ip == source
