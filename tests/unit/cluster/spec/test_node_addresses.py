@@ -170,3 +170,9 @@ def test_node_objects_locate_only_the_nodes_that_have_not_started_here() -> None
     outdated = {"moved": at(7, "h7"), "displaced": at(2, "h2"), "stopped": at(5, "h1")}
     outdated |= {"replaced": at(1, "h8"), "ipv6-only": at(0, "h9")}
     assert locate(stored, found | outdated) == {**found, "moved": stored["moved"]}
+
+
+def test_repeating_the_file_s_address_keeps_its_ipv6_address() -> None:
+    ip6 = format_ip(Nodes("ipFamily: dual").plan.nodes[2].spec.ip6)
+    nodes = Nodes(f"ipFamily: dual\nnodes: [{{ip: '172.17.4.9,{ip6}'}}]")
+    assert format_ip(nodes.start("node-0", ip="172.17.4.9").spec.ip6) == ip6
