@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.core.node import UNDERLAY_ANNOTATION
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
-from podwire.emulator.cluster.spec.node_addresses import MAX_STORED_NODES, StoredNode
+from podwire.emulator.cluster.spec.node_addresses import MAX_STORED_NODES, StoredNode, derived_ip
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from podwire.emulator.kube.client.resource import NODES
@@ -77,19 +77,32 @@ class NodeObjects:
 
 
 def addresses_of(node: dict[str, Any], plan: ClusterPlan) -> StoredNode:
-    """Return the addresses in a Node object; ``ip`` is 0 if it has only IPv6.
+    """Return the addresses in a Node object; ``ip`` is 0 if it is unknown.
 
     Raises UsageError or KeyError if no kubelet of Podwire has written it.
     """
     listed = (node.get("status") or {}).get("addresses") or ()
     ips = [parse_address(each["address"]) for each in listed if each["type"] == "InternalIP"]
     host = (node["metadata"].get("annotations") or {})[UNDERLAY_ANNOTATION]
+    ip4 = next((ip for ip in ips if ip <= IP_MAX), 0)
+    ip6 = next((ip for ip in ips if ip > IP_MAX), 0)
+    if ip6 and not ip4:
+        ip4 = _ipv4_of(ip6, host, plan)
     like = plan.nodes[0]
     return StoredNode(
-        next((ip for ip in ips if ip <= IP_MAX), 0),
-        next((ip for ip in ips if ip > IP_MAX), 0),
+        ip4,
+        ip6,
         # On a shared host, the object does not show the node's ports.
         "" if like.shared_host else format_ip(parse_ip(host)),
         like.vxlan_port,
         like.carrier_port,
     )
+
+
+def _ipv4_of(ip6: int, host: str, plan: ClusterPlan) -> int:
+    """Return the machine's IPv4 address, which an IPv6 cluster does not publish; 0 if unknown."""
+    for machine in plan.spec.machines:
+        if machine.ip6 == ip6:
+            return machine.ip
+    derived = derived_ip(plan.spec, host)
+    return derived if plan.spec.segment.address6(derived) == ip6 else 0

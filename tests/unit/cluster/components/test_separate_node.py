@@ -87,3 +87,22 @@ async def test_the_address_of_a_node_of_an_earlier_release_is_recovered(
         others = [each.underlay for each in node.find(kubelets=True)]
         assert others == (["127.9.0.12"] if name == "new" else [])
         assert node.find(kubelets=False) == ()
+
+
+@pytest.mark.parametrize(
+    ("ip6", "expected"),
+    [
+        ("fd00:172:17::4:202", "172.17.4.202"),
+        ("fd00:172:17::4:12", "172.17.4.12"),
+        ("fd00:172:17::4:13", "0.0.0.0"),
+    ],
+    ids=["planned", "derived", "unknown"],
+)
+def test_a_node_object_with_only_ipv6_gets_its_machines_ipv4_address(
+    plan: ClusterPlan, ip6: str, expected: str
+) -> None:
+    node_object = {
+        "metadata": {"annotations": {"podwire.dev/underlay": "127.9.0.12"}},
+        "status": {"addresses": [{"type": "InternalIP", "address": ip6}]},
+    }
+    assert format_ip(addresses_of(node_object, plan).ip) == expected
