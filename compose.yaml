@@ -26,7 +26,7 @@ x-unprivileged: &unprivileged
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
-# The etcd service builds this image, unless the engine has it.
+# The etcd service pulls or builds this image, unless the engine has it.
 x-image: &image
   image: ${PODWIRE_IMAGE:-podwire}
   pull_policy: never
@@ -63,6 +63,8 @@ services:
   etcd:
     <<: *role
     environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: etcd}
+    # PODWIRE_IMAGE may name an image in a registry.
+    pull_policy: missing
     build:
       context: .
       target: runtime
