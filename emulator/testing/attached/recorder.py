@@ -136,8 +136,7 @@ class Recorder:
         selectors = {key: query[key] for key in ("labelSelector", "fieldSelector") if key in query}
         doomed = await read(self._reader, write.collection, write.name, selectors)
         for obj in doomed:
-            # A controller replaces its objects, so deleting one is a fault and not a loss.
-            if controller_of(obj) is None and not await self.owns(obj):
+            if not _is_replaceable(obj) and not await self.owns(obj):
                 plural = write.collection.rpartition("/")[2]
                 return failure(
                     403,
@@ -153,6 +152,14 @@ class Recorder:
                 if uid_of(obj) not in map(uid_of, left) and not dig(obj, "spec", "template"):
                     self._ledger.erase(uid_of(obj))
         return response
+
+
+def _is_replaceable(obj: Object) -> bool:
+    """Return whether a controller replaces an object, so that deleting it is only a fault."""
+    controller = controller_of(obj)
+    if controller is None or controller["kind"] == "CronJob":
+        return False
+    return dig(obj, "status", "phase") not in ("Succeeded", "Failed")
 
 
 async def _new_name(body: bytes | None, send: Send) -> tuple[str, str]:

@@ -71,9 +71,13 @@ async def remove(client: RestClient, entry: Created) -> None:
 
 async def _delete(client: RestClient, collection: str, obj: Object) -> None:
     name, uid = name_of(obj), uid_of(obj)
+    dependents = await _dependents(client, collection, uid)
+    # A workload adopts older objects that match its selector, and those are not the run's.
+    created = [each for each in dependents if created_at(each) >= created_at(obj)]
+    has_adopted = len(created) < len(dependents)
     options = {
         "gracePeriodSeconds": 0,
-        "propagationPolicy": "Background",
+        "propagationPolicy": "Orphan" if has_adopted else "Background",
         "preconditions": {"uid": uid},
     }
     await _send(client, "DELETE", f"{collection}/{name}", options)
@@ -86,18 +90,30 @@ async def _delete(client: RestClient, collection: str, obj: Object) -> None:
             patch = {"metadata": {"uid": uid, "finalizers": kept}}
             await _send(client, "PATCH", f"{collection}/{name}", patch)
         await asyncio.sleep(POLL_S)
+    if has_adopted:
+        for each in created:
+            await _delete(client, _collection_below(collection), each)
     await _remove_dependents(client, collection, name, uid)
+
+
+def _collection_below(collection: str) -> str:
+    """Return the collection of a workload's dependents; "" for other kinds."""
+    *_, namespace, plural = collection.split("/")
+    return _DEPENDENTS.get(plural, "").format(namespace)
+
+
+async def _dependents(client: RestClient, collection: str, uid: str) -> list[Object]:
+    """Return the objects whose only owner is the workload with this UID."""
+    below = _collection_below(collection)
+    return [obj for obj in await read(client, below) if _owners(obj) == {uid}] if below else []
 
 
 async def _remove_dependents(client: RestClient, collection: str, name: str, uid: str) -> None:
     """Delete what a deleted workload has left, without a grace period."""
     *_, namespace, plural = collection.split("/")
-    if plural not in _DEPENDENTS:
-        return
-    below, pods = _DEPENDENTS[plural].format(namespace), _PODS.format(namespace)
-    for obj in await read(client, below):
-        if _owners(obj) == {uid}:
-            await _delete(client, below, obj)
+    below, pods = _collection_below(collection), _PODS.format(namespace)
+    for obj in await _dependents(client, collection, uid):
+        await _delete(client, below, obj)
     if plural == "deployments":
         # The garbage collector may have deleted a ReplicaSet first.
         workload = Target("deployment", name, namespace)

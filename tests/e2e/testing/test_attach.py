@@ -7,6 +7,7 @@ import contextlib
 import os
 import signal
 import sys
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +17,7 @@ from aiohttp import web
 import podwire
 from podwire import ApiError, Cluster, SyncCluster, UsageError
 from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
 from tests.support.harness import Podwire, wait_for
 from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
@@ -354,3 +356,33 @@ async def test_a_service_on_a_new_node_survives_a_crash_until_it_is_cancelled(us
     async with asyncio.timeout(60):
         async for _ in events:
             pass
+
+
+async def test_an_adopted_pod_of_the_user_stays(user: User) -> None:
+    pod = user.get("pod", "web")
+    labels = pod["metadata"]["labels"]
+    template = {
+        "metadata": {"labels": labels},
+        "spec": {"containers": [{"name": "web", "image": "nginx"}]},
+    }
+    replica_set = {
+        "apiVersion": "apps/v1",
+        "kind": "ReplicaSet",
+        "metadata": {"name": "adopter"},
+        "spec": {"replicas": 2, "selector": {"matchLabels": labels}, "template": template},
+    }
+    wait_for("a later timestamp", lambda: time.time() > created_at(pod) + 1)
+    async with Cluster.attach(user.name) as cluster:
+        await cluster.apply(replica_set)
+        wait_for("both pods", lambda: user.get("rs", "adopter")["status"]["replicas"] == 2)
+        assert user.get("pod", "web")["metadata"]["ownerReferences"]
+    assert not user.get("pod", "web")["metadata"].get("ownerReferences")
+
+
+async def test_the_pod_of_the_users_finished_job_cannot_be_deleted(user: User) -> None:
+    user.kubectl("create", "job", "report", "--image=busybox", "--", "true")
+    user.kubectl("wait", "--for=condition=Complete", "job/report", "--timeout=60s")
+    async with Cluster.attach(user.name) as cluster:
+        done = await cluster.exec("node-0", "kubectl", "delete", "pod", "-l", "job-name=report")
+    user.kubectl("delete", "job/report", "--cascade=foreground")
+    assert "was not created by this attached run" in done.stderr
