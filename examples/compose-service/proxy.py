@@ -40,7 +40,13 @@ async def main(name: str, port: int) -> None:
         await relay((reader, writer), await asyncio.open_unix_connection(SOCKET))
 
     async def outside(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await relay((reader, writer), await asyncio.open_connection(name, port))
+        try:
+            server = await asyncio.open_connection(name, port)
+        except OSError as error:
+            print(f"cannot connect to {name}:{port}: {error}")
+            writer.close()
+        else:
+            await relay((reader, writer), server)
 
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
