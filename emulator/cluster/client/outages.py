@@ -55,9 +55,12 @@ def ended(name: str, state: OutageState, launch: Terminal | Container | None) ->
         return _outage(state, problem, advice, *_repetition(launch))
     if isinstance(launch, Container) and (container := launch.name or launch.id):
         advice = f"Start the container of {name}"
+        log = Command(launch.engine, ("logs", container))
         if state == "failed":
-            log = Command(launch.engine, ("logs", container))
             advice += f", after correcting the error that '{log}' shows"
+        else:
+            # A process that rejects its options exits before it can record that.
+            advice += f", and read '{log}' if it exits again"
         outage = _outage(state, problem, advice, Command(launch.engine, ("start", container)))
         if launch.service == name:
             outage["recreate"] = str(launch.compose("up", "-d", "--no-deps", name))

@@ -115,12 +115,13 @@ def test_without_a_supervisor_a_registered_node_may_have_been_removed_on_purpose
     outage = ended("node-1", "stopped", Container("docker", "ab", "p-node-1", service="node"))
     fields = {"outages": {"node-1": outage}, "is_supervised": False, "topology": Topology()}
     assert obstacles(cluster("node-0", **fields))[0].finding.remedy == (
-        "Start the container of node-1: docker start p-node-1"
+        "Start the container of node-1, and read 'docker logs p-node-1' if it exits again: "
+        "docker start p-node-1"
     )
     registered = cluster("node-0", objects=[node_object("node-1")], **fields)
     assert obstacles(registered)[0].finding.remedy == (
-        "Start the container of node-1 (if you removed the node on purpose: "
-        "kubectl delete node node-1): docker start p-node-1"
+        "Start the container of node-1, and read 'docker logs p-node-1' if it exits again "
+        "(if you removed the node on purpose: kubectl delete node node-1): docker start p-node-1"
     )
 
 
