@@ -12,6 +12,7 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
 from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
+from podwire.emulator.cli.components.last_network import last_settings
 from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import stated_text
@@ -60,7 +61,7 @@ class Adoption:
         if self.settings != self._given.adopting(DEFAULT_SETTINGS):
             log.info("using the control plane's settings: %s", _summary(self.plan))
 
-    async def until_outdated(self) -> str:
+    async def until_outdated(self, log: logging.Logger) -> str:
         """Return the reason if a control plane that was down starts with other settings."""
         used = self.settings
         while not self._is_confirmed:
@@ -69,7 +70,31 @@ class Adoption:
                 raise UsageError(contradiction)
             if self.settings != used:
                 return f"the control plane has started with other settings: {_summary(self.plan)}"
-        return await asyncio.Future[str]()
+        return await self._until_other_network(log)
+
+    async def _until_other_network(self, log: logging.Logger) -> str:
+        """Return the reason to follow a later control plane; warn if this node cannot.
+
+        Changes of other settings do not justify a restart, which interrupts the node's pods.
+        """
+        used = seen = self.settings.network_options
+        while True:
+            await asyncio.sleep(STATUS_INTERVAL_S)
+            stored = last_settings(self._directory)
+            if stored is None or stored.network_options == seen:
+                continue
+            seen = stored.network_options
+            if seen == used:
+                log.info("the control plane has this node's network again")
+                continue
+            self._last_read = None
+            try:
+                problem = await self._refresh()
+            except UsageError as error:
+                problem = str(error)
+            if not problem:
+                return f"the control plane has started with another network: {_summary(self.plan)}"
+            log.warning("cannot follow the control plane to another network: %s", problem)
 
     async def _refresh(self) -> str:
         """Adopt the current settings; describe how the node's own contradict them, if they do."""

@@ -19,6 +19,13 @@ from podwire.emulator.cli.components.foreground import (
     join_cluster,
     run_in_terminal,
 )
+from podwire.emulator.cli.components.last_network import (
+    change_warning,
+    differing_options,
+    is_resuming,
+    last_settings,
+    leftover_warning,
+)
 from podwire.emulator.cli.components.recorder import wait_for_network
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
 from podwire.emulator.cluster.state.settings_file import write_settings
@@ -64,7 +71,10 @@ def run(args: argparse.Namespace) -> int:
     plan = plan_with(name, settings, is_open=args.is_open)
     hosts = (bind or plan.api_host, plan.api_host)
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
-        if not _is_running(plan):
+        last = last_settings(plan.directory) or settings
+        # Without its text, the last cluster file cannot pass for this one and be overridden.
+        omitted = differing_options(given.adopting(last._replace(text=None)), settings)
+        if not omitted and not _is_running(plan):
             # Before the credentials, for which the nodes wait.
             write_settings(plan, settings)
         credentials = write_credentials(plan)
@@ -77,7 +87,16 @@ def run(args: argparse.Namespace) -> int:
         if credentials.ca_expired_at is not None:
             print(renewal_note(credentials.ca_expired_at), flush=True)
 
-        async def component(env: RoleEnv, _switch: FaultSwitch) -> None:
+        async def component(env: RoleEnv, switch: FaultSwitch) -> None:
+            if differing_options(last, settings) and await is_resuming(plan, env.log):
+                if omitted:
+                    env.log.info("resuming with %s, as in the last run", " ".join(omitted))
+                    switch.restart(omitted)
+                env.log.warning("%s", change_warning(name, last, settings))
+            elif last.network != settings.network:
+                env.log.warning("%s", leftover_warning(name, last))
+            if omitted:
+                write_settings(plan, settings)
             await _serve(plan, config, env)
 
         return run_in_terminal(component, "controlplane", directory, args.command_line)

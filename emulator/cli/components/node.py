@@ -134,7 +134,7 @@ async def _serve(
     env = env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open")
     async with asyncio.TaskGroup() as group:
         group.create_task(separate.run(node, certificate, args.show, env), name="node")
-        watches = [group.create_task(adoption.until_outdated(), name="node.settings")]
+        watches = [group.create_task(adoption.until_outdated(env.log), name="node.settings")]
         if args.underlay is None and request.host is not None:
             moved = until_moved(request.host, plan.api_host)
             watches.append(group.create_task(moved, name="node.address"))

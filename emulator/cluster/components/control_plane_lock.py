@@ -99,6 +99,11 @@ def holder_of(plan: ClusterPlan) -> Holder:
     return Holder(" ".join(parts), description, kubernetes=plan.kubernetes_version)
 
 
+async def has_cluster(client: EtcdClient) -> bool:
+    """Return whether a control plane has stored objects in this etcd; raises EtcdError."""
+    return bool((await client.get(_FIRST_OBJECT)).kvs)
+
+
 async def reject_foreign_data(client: EtcdClient) -> None:
     """Raise UsageError if a kube-apiserver that Podwire did not start has objects in this etcd."""
     found = (await client.get(_FIRST_OBJECT)).kvs

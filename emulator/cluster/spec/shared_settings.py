@@ -29,6 +29,11 @@ class SharedSettings(NamedTuple):
     # HOST[:PORT] of the API server.
     server: str | None = None
 
+    @property
+    def network_options(self) -> tuple[str, str]:
+        """The options for the settings that existing pods depend on."""
+        return f"--network={self.network}", f"--ip-family={self.ip_family}"
+
     def adopting(self, other: SharedSettings) -> SharedSettings:
         """Take from ``other`` what neither an option nor the cluster file sets."""
         # The other's options override its cluster file, also where both have that file.

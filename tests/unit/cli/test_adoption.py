@@ -5,14 +5,16 @@ from __future__ import annotations
 import argparse
 import asyncio
 import logging
+import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components import adoption, node
+from podwire.emulator.cli.components import adoption, controlplane, node
 from podwire.emulator.cli.components.adoption import Adoption
 from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
@@ -107,7 +109,68 @@ async def test_nodes_follow_a_control_plane_that_returns_with_another_network(mo
     await adopted.settle(0, LOG)
     asyncio.get_running_loop().call_later(adoption.POLL_S, control_plane_ran, "gossip")
     await explicit.settle(60, LOG)
-    assert "other settings: gossip" in await adopted.until_outdated()
+    assert "other settings: gossip" in await adopted.until_outdated(LOG)
+
+
+async def test_running_nodes_follow_or_report_a_later_change(monkeypatch, caplog) -> None:
+    async def status(call: object) -> dict[str, str]:
+        return {"network": "flannel"}
+
+    monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
+    control_plane_ran("")
+    adopted, explicit = Adoption(parse("")), Adoption(parse("--network flannel"))
+    control = ControlServer({"status": status}, LOG)
+    await control.listen(str(adopted.plan.socket("controlplane")))
+    await adopted.settle(0, LOG)
+    await explicit.settle(0, LOG)
+    await control.close()
+
+    control_plane_ran("--network calico")
+    watch = asyncio.create_task(explicit.until_outdated(LOG))
+    async with asyncio.timeout(30):
+        assert "another network: calico" in await adopted.until_outdated(LOG)
+        while "is flannel, the control plane's is calico" not in caplog.text:
+            assert not watch.done()
+            await asyncio.sleep(0)
+    assert watch.cancel()
+
+
+@pytest.mark.parametrize(
+    ("options", "has_cluster", "network", "logged"),
+    [
+        ("", True, "calico", "resuming with --network=calico, as in the last run"),
+        ("", False, "flannel", "have the files of calico"),
+        ("--network calico", True, "calico", ""),
+        ("--network weave", True, "weave", "To keep them, restart with --network=calico;"),
+        ("flannel", True, "flannel", "and now has --network=flannel:"),
+        ("--network weave", False, "weave", "have the files of calico"),
+    ],
+)
+def test_a_control_plane_keeps_the_network_of_a_cluster_that_it_resumes(
+    monkeypatch, caplog, options, has_cluster, network, logged
+) -> None:
+    def run_in_terminal(component, *_) -> None:
+        asyncio.run(component(Mock(log=LOG), Mock(restart=sys.exit)))
+
+    def start(*arguments: str) -> None:
+        parser = argparse.ArgumentParser()
+        controlplane.add_arguments(parser)
+        parser.set_defaults(command_line=["controlplane"], server="127.0.0.1")
+        controlplane.run(parser.parse_args(arguments))
+
+    caplog.set_level(logging.INFO, LOG.name)
+    monkeypatch.setenv("PODWIRE_CLUSTER", "resumed")
+    monkeypatch.setattr(controlplane, "run_in_terminal", run_in_terminal)
+    monkeypatch.setattr(controlplane, "is_resuming", AsyncMock(return_value=has_cluster))
+    monkeypatch.setattr(controlplane, "_serve", serve := AsyncMock())
+    start("flannel", "--network=calico")
+    try:
+        start(*options.split())
+    except SystemExit as restart:
+        start(*restart.code, *options.split())
+    assert serve.call_args.args[0].spec.network.name == network
+    assert Adoption(parse("")).settings.network == network
+    assert logged in caplog.text if logged else not caplog.text
 
 
 def test_no_password_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
