@@ -195,6 +195,11 @@ def evidence_of(
         dns_logs=logs,
         nodes=nodes,
         silent=silent,
+        node_names={
+            node["name"]: node["node_name"]
+            for node in status["nodes"]
+            if node.get("ready") and node.get("node_name")
+        },
         slow=slow,
         last_fault_s=supervisor.get("last_fault_s") if supervisor else status.get("last_outage_s"),
         outages=outages_of(status),

@@ -50,6 +50,7 @@ from podwire.emulator.diagnosis.core.places import machine_with
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
 from podwire.emulator.diagnosis.core.policies.side_effects import check_side_effects
+from podwire.emulator.diagnosis.core.routing.registrations import check_registrations
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.servers.claims import explain_captured
 from podwire.emulator.diagnosis.core.servers.conflicts import check_servers
@@ -123,6 +124,7 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_policies,
     check_side_effects,
     check_unapplied,
+    check_registrations,
     check_kernels,
     check_service_duplicates,
 )

@@ -75,6 +75,8 @@ class Evidence:
     api_tls_failure: TlsFailure | None = None
     nodes: Mapping[str, NodeState] = field(default_factory=dict)
     silent: Mapping[str, str] = field(default_factory=dict)
+    # The name under which each node that has finished starting has registered, by its machine.
+    node_names: Mapping[str, str] = field(default_factory=dict)
     # The last lines of the log of each DNS pod that is not ready, by its name.
     dns_logs: Mapping[str, str] = field(default_factory=dict)
     # What each DNS pod finds when it checks its answers for all Services.

@@ -21,5 +21,6 @@ The others examine what may be only a consequence.  They get the obstacles that 
 - ``sessions``: BGP and other sessions that are down.
 
 ``relays`` corrects the rank of a failed daemon that a detour needs.  ``deviations`` describes wrong
-kernel state, and ``detours`` the relays around a broken link.
+kernel state, and ``detours`` the relays around a broken link.  ``registrations`` finds the running
+nodes without a Node object.
 """

@@ -1,0 +1,36 @@
+"""Finds the running nodes without a Node object; a kubelet registers only when it starts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+
+def check_registrations(evidence: Evidence) -> Iterator[Finding]:
+    """Yield a finding for each working kubelet whose Node object is missing."""
+    if evidence.api_error or "Node" not in evidence.objects:
+        return
+    for name, node in evidence.nodes.items():
+        node_name = evidence.node_names.get(name)
+        if not node_name or name in evidence.starting or evidence.get("Node", node_name):
+            continue
+        if any(fault["daemon"] == "kubelet" for fault in node["daemon_faults"]):
+            continue
+        # Restarting only the kubelet would not restore what the pod network has deleted.
+        restart = f"{suggest('crash', name)} && {suggest('heal', name)}"
+        yield about_machine(
+            FindingKind.NODE_UNREGISTERED,
+            Depth.DAEMON,
+            name,
+            problem=f"{name} is running, but its Node object no longer exists",
+            so="no pod is scheduled there",
+            remedy=f"Restart the node, so that it registers again: {restart}",
+        )
