@@ -27,6 +27,8 @@ VARIABLES: Final = (
     "PODWIRE_CPYTHON_TUNING",
     "PYTHONPATH",
 )
+# Set by ``podwire demo --tmux`` in the panes of components.
+PANE_VARIABLE: Final = "_PODWIRE_DEMO_PANE"
 # The file that each engine creates in its containers.
 _ENGINES: Final = {"/run/.containerenv": "podman", "/.dockerenv": "docker"}
 _DOCKER_DNS: Final = "127.0.0.11"
@@ -68,6 +70,7 @@ def in_terminal(
         directory=directory,
         variables={name: environ[name] for name in names if name in environ},
         password_variable=PASSWORD_VARIABLE if has_user else "",
+        demo="running" if PANE_VARIABLE in environ else "",
     )
 
 

@@ -26,6 +26,7 @@ from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components import show_option
+from podwire.emulator.cli.components.launch import PANE_VARIABLE
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cli.lifecycle import demo_pane_filter
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
@@ -34,7 +35,11 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.cluster.state.start_records import remove_unused_etcd_records
+from podwire.emulator.cluster.state.start_records import (
+    Terminal,
+    all_records,
+    remove_unused_etcd_records,
+)
 from podwire.emulator.cluster.state.switches import ask, etcd_switch
 
 if TYPE_CHECKING:
@@ -47,6 +52,7 @@ if TYPE_CHECKING:
 MAX_NODES: Final = 6
 START_TIMEOUT_S: Final = 90.0
 END_TIMEOUT_S: Final = 30.0
+END_NOTICE_S: Final = 5.0
 POLL_S: Final = 0.1
 # After a failed start, the rows of each pane that hold a wrapped error and the prompt.
 LAST_ROWS: Final = 5
@@ -61,12 +67,13 @@ SOCKET: Final = "tmux"
 EXITED: Final = "exited"
 
 # The panes' scripts are constants: names and paths reach them only as arguments.
-_COMPONENT: Final = """
+_COMPONENT: Final = f"""
+export {PANE_VARIABLE}=1
 exited=$1 filter=$2 title=$3 logs=$4; shift 4; trap : INT
-{
+{{
   trap : INT
   while "$@"; : >"$exited"; echo 'Press Enter to start it again.'; do read -r line; done
-} 2>&1 | { trap '' INT; exec "$1" -m "$filter" "$title" "$logs"; }
+}} 2>&1 | {{ trap '' INT; exec "$1" -m "$filter" "$title" "$logs"; }}
 """
 # Keys must neither end this pane nor stop its output, which would block the components.
 _LOGS: Final = "command -p stty -isig -ixon -icanon -echo; while read -r line; do :; done"
@@ -155,8 +162,15 @@ def run_session(
         print(f"cluster {name!r} is running in tmux")
         print(f"attach: {command_line} attach\nend:    {command_line} kill-server")
         return code
-    cleaner.wait()
-    print(f"cluster {name!r} is down")
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        cleaner.wait(END_NOTICE_S)
+    if cleaner.returncode is None:
+        print("waiting for the cluster's processes; stop any nodes that you added", flush=True)
+        cleaner.wait()
+    if ClusterDirectory(name).is_running():
+        print(f"cluster {name!r} still has processes; stop them, then: podwire down --name {name}")
+    else:
+        print(f"cluster {name!r} is down")
     return 0
 
 
@@ -293,6 +307,7 @@ def clean_up(name: str, scratch: Path, etcd_url: str) -> None:
     Tmux(scratch, name).run("wait-for", "end", check=False)
     directory, deadline = ClusterDirectory(name), time.monotonic() + END_TIMEOUT_S
     while directory.is_running() and time.monotonic() < deadline:
+        _record_end(scratch)
         time.sleep(POLL_S)
     try:
         url = urlsplit(etcd_url)
@@ -304,6 +319,17 @@ def clean_up(name: str, scratch: Path, etcd_url: str) -> None:
         remove_unused_etcd_records()
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _record_end(scratch: Path) -> None:
+    """Mark the components that need the session's files, since an added node can outlive them."""
+    for files in all_records():
+        seen = files.observe()
+        if seen is None or seen.is_alive or not isinstance(launch := seen.record.launch, Terminal):
+            continue
+        if any(f"{scratch}/" in word for word in launch.command):
+            with contextlib.suppress(OSError):
+                files.write(seen.record._replace(launch=launch._replace(command=(), demo="ended")))
 
 
 if __name__ == "__main__":

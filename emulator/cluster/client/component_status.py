@@ -21,7 +21,7 @@ from podwire.emulator.cluster.state.switches import (
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import with_state
 from podwire.emulator.cluster.supervisor.status_document import topology_fields
-from podwire.emulator.host.control.supervisor_messages import remedy_of
+from podwire.emulator.host.control.supervisor_messages import AFTER_DEMO, remedy_of
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import machine_faults
 from podwire.emulator.net.topology import ActiveFault, Machine, State, Topology
@@ -142,6 +142,8 @@ def _not_running(name: str, directory: Path, entries: Sequence[dict[str, Any]]) 
         return UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
     problem = f"no process of cluster {name!r} responds"
     if remedies := [remedy_of(entry["outage"]) for entry in entries if "outage" in entry]:
+        if remedies[0].startswith(AFTER_DEMO):
+            return UsageError(f"{problem}. {remedies[0]}")
         return UsageError("\n  ".join([f"{problem}; to resume it:", *remedies]))
     if any(entry.get("pid") for entry in entries):
         return UsageError(f"{problem} yet; its components are starting")

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import Command
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.cluster.state.start_records import Container, Terminal
+from podwire.emulator.host.control.supervisor_messages import AFTER_DEMO
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -46,6 +47,8 @@ def outage_of(name: str, seen: Observation) -> Outage | None:
 def ended(name: str, state: OutageState, launch: Terminal | Container | None) -> Outage:
     """Return the outage of a component without a process; earlier releases record no ``launch``."""
     problem = _ENDINGS[state]
+    if isinstance(launch, Terminal) and launch.demo:
+        return _ended_in_demo(name, state, launch)
     if isinstance(launch, Terminal) and launch.command:
         advice = f"Start {name} again in a terminal"
         if launch.password_variable:
@@ -66,6 +69,18 @@ def ended(name: str, state: OutageState, launch: Terminal | Container | None) ->
             outage["recreate"] = str(launch.compose("up", "-d", "--no-deps", name))
         return outage
     return _outage(state, problem, f"Start {name} again the way it was started before")
+
+
+def _ended_in_demo(name: str, state: OutageState, launch: Terminal) -> Outage:
+    if launch.demo == "ended":
+        return _outage("stopped", "has ended with the demo", AFTER_DEMO, suggest("down"))
+    advice = f"Press Enter in the demo's pane of {name}"
+    if state == "failed":
+        advice += ", after correcting the error that it shows"
+    if state == "killed":
+        advice += "; if you closed that pane, run"
+        return _outage(state, _ENDINGS[state], advice, *_repetition(launch))
+    return _outage(state, _ENDINGS[state], advice)
 
 
 def refusing_etcd(endpoints: Sequence[str]) -> Outage:

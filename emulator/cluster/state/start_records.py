@@ -47,6 +47,8 @@ class Terminal(NamedTuple):
     variables: Mapping[str, str]
     # The variable for the password that was left out, if the component needs one.
     password_variable: str = ""
+    # The state of the session, if the shell is a component's pane of ``podwire demo --tmux``.
+    demo: Literal["", "running", "ended"] = ""
 
 
 class Container(NamedTuple):

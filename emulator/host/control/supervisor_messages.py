@@ -5,7 +5,7 @@ Clusters of older releases, and components that were started separately, lack so
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Any, Final, Literal, NotRequired, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
@@ -13,6 +13,9 @@ if TYPE_CHECKING:
 
 # A router's AS number; the key is a keyword of Python.
 _AsNumber = TypedDict("_AsNumber", {"as": int}, total=False)
+
+# The advice for a component whose files were removed with its demo.
+AFTER_DEMO: Final = "The demo cannot resume; stop any nodes that you added, and remove the cluster"
 
 OutageState = Literal["stopped", "failed", "killed", "frozen", "disconnected"]
 

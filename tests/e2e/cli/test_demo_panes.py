@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.host.control.supervisor_messages import remedy_of
 from tests.support.harness import Podwire, wait_for
 from tests.support.terminals import name_with_free_block
 from tests.support.without_kubectl import hide_kubectl
@@ -36,6 +37,8 @@ def check_the_pane_of_a_node(podwire: Podwire, tmux: list[str]) -> None:
     assert "kubelet: ready" not in text(node)
     podwire.run([*tmux, "send-keys", "-t", node, "C-c"])
     wait_for("the node has stopped", lambda: "Press Enter" in text(node))
+    [stopped] = podwire.status()["stopped"]
+    assert remedy_of(stopped["outage"]) == "Press Enter in the demo's pane of node-0"
     podwire.run([*tmux, "send-keys", "-t", node, "Enter"])
     wait_for("it is ready again", lambda: text(node).count("ready: node node-0") == 2)
 

@@ -13,7 +13,7 @@ from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, with_effect
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.places import is_router
-from podwire.emulator.host.control.supervisor_messages import has_exited, remedy_of
+from podwire.emulator.host.control.supervisor_messages import AFTER_DEMO, has_exited, remedy_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -119,6 +119,8 @@ def _how_to_restart(evidence: Evidence, name: str) -> str:
 
 def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
     """Return the remedy for an outage; its command comes last, where it is easy to copy."""
+    if outage["advice"] == AFTER_DEMO:
+        return remedy_of(outage)
     alternatives = []
     if "recreate" in outage:
         advice = "if it no longer exists, set the PODWIRE_ variables of the first 'up', and run"

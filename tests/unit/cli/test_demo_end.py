@@ -1,0 +1,33 @@
+"""What remains of a demo in tmux if a node that the user has added outlives it."""
+
+from __future__ import annotations
+
+import os
+from unittest.mock import Mock
+
+from podwire.emulator.cli.lifecycle import demo_panes
+from podwire.emulator.cluster.client.outages import outage_of
+from podwire.emulator.cluster.state.start_records import RecordFiles, StartRecord, Terminal
+from podwire.emulator.cluster.state.switches import switch_of
+
+
+def test_only_the_components_of_the_demo_end_with_it(tmp_path, monkeypatch) -> None:
+    def killed(name: str, *arguments: str) -> RecordFiles:
+        files = RecordFiles(switch_of(tmp_path / "demo", name))
+        files.switch.parent.mkdir(parents=True, exist_ok=True)
+        os.close(files.lock())
+        files.write(StartRecord(Terminal(["podwire", "node", *arguments], "/", {}), pid=0))
+        return files
+
+    scratch = tmp_path / "scratch"
+    own, added = killed("node-0", f"{scratch}/cluster.yaml"), killed("extra")
+    directory = Mock(is_running=Mock(side_effect=[True, False]))
+    monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
+    monkeypatch.setattr(demo_panes, "Tmux", Mock())
+    monkeypatch.setattr(demo_panes, "ClusterDirectory", lambda _: directory)
+    demo_panes.clean_up("demo", scratch, "http://e:1")
+
+    outage = outage_of("node-0", own.observe())
+    assert (outage["state"], outage["problem"]) == ("stopped", "has ended with the demo")
+    assert outage["command"] == "podwire down"
+    assert outage_of("extra", added.observe())["state"] == "killed"
