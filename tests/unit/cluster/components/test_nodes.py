@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import os
 import types
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.components import nodes
 
 if TYPE_CHECKING:
     import pytest
+
+
+@dataclass
+class Config:
+    cluster_range: str = ""
+    nodes: tuple[object, ...] = ()
+    is_supervised: bool = False
 
 
 def test_only_large_clusters_lower_the_priority_of_nodes() -> None:
@@ -29,9 +37,8 @@ async def test_a_node_lowers_its_priority_before_it_starts(monkeypatch: pytest.M
     monkeypatch.setattr(nodes, "run_node", run_node)
     monkeypatch.setattr(nodes, "collect_by_need", lambda in_large_cluster: None)
     env = types.SimpleNamespace(gathers=False)
-    config = types.SimpleNamespace(cluster_range="", nodes=())
-    await nodes._run_node(config, 10, env)  # type: ignore[arg-type]
-    assert done == [10, (config, env)]
+    await nodes._run_node(Config(), 10, env)  # type: ignore[arg-type]
+    assert done == [10, (Config(is_supervised=True), env)]
 
 
 def test_every_endpoint_of_etcd_has_an_emulated_address() -> None:
