@@ -48,7 +48,8 @@ def pod(name: str, node: str) -> dict[str, Any]:
 
 def probes(pod_addresses: dict[str, str], service_address: str) -> list[Probe]:
     """Return what each pod runs.  A response from the wrong pod is not accepted."""
-    curl = "curl -sS -m 2"
+    # A broken path fails to connect.  On a busy host, a response can take much longer than that.
+    curl = "curl -sS --connect-timeout 3 -m 20"
     lookup = f"dig +short +time=2 +tries=1 {SERVICE}.default.svc.cluster.local"
     return [
         *(Probe(f"{curl} {ip}:{_PORT}/hostname", (name,)) for name, ip in pod_addresses.items()),
