@@ -22,6 +22,7 @@ from podwire.agents.node.boundary.host_resolver import HostResolver
 from podwire.agents.node.boundary.name_server import NameServer
 from podwire.agents.node.segment import Segment
 from podwire.emulator.net.addr import IP_MAX, Prefix, any_address, format_ip
+from podwire.emulator.net.aio.keepalive import CLIENT_GO, enable_keepalive
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.stack import StackNetwork
@@ -51,6 +52,7 @@ class BoundaryStack:
         """``machine`` returns a machine's addresses by its name."""
         self._targets = config.relays
         self._node_ips = config.machine.addresses
+        self._is_separate = config.find_nodes is not None
         is_routed = config.topology.is_routed
         subnet = config.site if is_routed else config.network
         shared = config.shared_relays
@@ -121,10 +123,9 @@ class BoundaryStack:
         self._driver.start()
         for ip, name_server in self._name_servers.items():
             await name_server.start(format_ip(ip))
-        connect = asyncio.get_running_loop().create_connection
         for target in self._targets:
             host, port = (target.host, target.host_port) if target.via is None else target.via[:2]
-            dial = functools.partial(connect, host=host, port=port)
+            dial = functools.partial(self._connect, host, port)
             serve = self._relays.factory(dial, f"relay to {host}:{port}")
             if target.ip in self._node_ips:
                 network, hosts = node, ["::" if target.ip6 else "0.0.0.0"]
@@ -132,6 +133,13 @@ class BoundaryStack:
                 network, hosts = self.network, [*map(format_ip, target.ips)]
             for host in hosts:
                 self._servers.append(await network.create_server(serve, host, target.port))
+
+    async def _connect(self, host: str, port: int, factory: Callable[[], asyncio.Protocol]) -> None:
+        transport, _ = await asyncio.get_running_loop().create_connection(factory, host, port)
+        if self._is_separate:
+            # This stack acknowledges the clients' keepalives.  Without its own, a watch would not
+            # notice a server that has restarted while the host's network was down.
+            enable_keepalive(transport, CLIENT_GO)
 
     async def close(self) -> None:
         """Stop listening and relaying."""
