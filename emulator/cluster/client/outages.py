@@ -120,11 +120,10 @@ def lost_address(name: str, record: StartRecord) -> Outage | None:
         return _outage("disconnected", problem, advice)
 
     options = ["--alias", launch.service] if launch.service else []
-    if record.is_address_fixed:
+    # Unless the Compose file reserves a node's address, another container may have it by now.
+    is_reserved = launch.service == name and address == launch.first_address
+    if record.is_address_fixed or is_reserved:
         options += ["--ip", address]
-    elif launch.service == name:
-        # The Compose file reserves it, whereas a replica's address may be another one's by now.
-        options += ["--ip", launch.first_address]
     ends = (launch.network, launch.name)
     connect = Command(f"{launch.engine} network connect", (*options, *ends))
     if has_moved:

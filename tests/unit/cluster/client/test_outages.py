@@ -105,7 +105,12 @@ def test_without_a_record_the_advice_is_general() -> None:
 @pytest.mark.parametrize(
     ("launch", "fields", "command"),
     [
-        (SERVICE, {}, "docker network connect --alias kube-1 --ip 10.0.0.5 p_net p-kube-1-1"),
+        (
+            SERVICE,
+            {"address": "10.0.0.5"},
+            "docker network connect --alias kube-1 --ip 10.0.0.5 p_net p-kube-1-1",
+        ),
+        (SERVICE, {}, "docker network connect --alias kube-1 p_net p-kube-1-1"),
         (REPLICA, {}, "docker network connect --alias node p_net p-node-2"),
         (REPLICA, {"address_state": "moved"}, None),
         (
