@@ -295,7 +295,11 @@ class StackNetwork(AsyncioNetwork):
         transport = StackTransport(self._pumps, connection, protocol)
         self.descriptors.add(transport)
         transport.start()
-        await asyncio.sleep(0)  # connection_made runs before we return, as in asyncio
+        try:
+            await asyncio.sleep(0)  # connection_made runs before we return, as in asyncio
+        except asyncio.CancelledError:
+            transport.close()
+            raise
         return transport, protocol
 
     def start_connection(
