@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import signal
-import socket
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -15,6 +13,7 @@ from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_wi
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
@@ -82,18 +81,6 @@ def until_pods_connect(podwire: Podwire) -> None:
 
 def test_nodes_adopt_the_cluster_file_and_get_free_addresses(terminals: Terminals) -> None:
     assert sorted(field(terminals.podwire, "ip").values()) == ["10.77.0.202", "10.77.0.203"]
-
-
-def test_real_connections_to_the_api_server_have_keepalive(terminals: Terminals) -> None:
-    host, port = terminals.podwire.status()["controlplane"]["server"].split("/")[-1].split(":")
-    server = f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{int(port):04X}"
-    established, keepalive = "01", "02"
-
-    def timers() -> set[str]:
-        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
-        return {row[5][:2] for row in rows if row[2:4] == [server, established]}
-
-    wait_for("all have the keepalive timer", lambda: timers() == {keepalive})
 
 
 def test_a_rejected_start_changes_no_record(terminals: Terminals) -> None:

@@ -3,21 +3,29 @@
 from __future__ import annotations
 
 import signal
-from typing import TYPE_CHECKING
+import socket
+import sys
+from pathlib import Path
 
 import pytest
 
 from tests.support.harness import Podwire, wait_for
 from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 pytestmark = pytest.mark.e2e
 
 WITHIN_S = 40.0
 # The address of each node's tunnel, which is the first of its subnet.
 TUNNELS = {"node-0": "10.244.0.0", "node-2": "10.244.2.0", "extra": "10.244.3.0"}
+
+
+def has_keepalives(cluster: Podwire) -> bool:
+    """Return whether all real connections to the API server would notice its disappearance."""
+    host, port = cluster.status()["controlplane"]["server"].split("/")[-1].split(":")
+    server = f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{int(port):04X}"
+    established, keepalive_timer = "01", "02"
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
+    return {row[5][:2] for row in rows if row[2:4] == [server, established]} == {keepalive_timer}
 
 
 def test_nodes_discover_each_other_and_exchange_addresses_without_the_servers(home: Path) -> None:
@@ -46,6 +54,7 @@ def test_nodes_discover_each_other_and_exchange_addresses_without_the_servers(ho
         wait_for("all have joined", lambda: reach(*TUNNELS), within_s=WITHIN_S)
         members = cluster.node("node-0", "serf", "members").out.splitlines()
         assert {line.split()[0] for line in members} == {*TUNNELS}
+        wait_for("the relays use keepalive", lambda: has_keepalives(cluster))
 
         terminals.running["node-0"].send_signal(signal.SIGSTOP)
         for name in ("controlplane", "etcd", "node-2", "extra"):
