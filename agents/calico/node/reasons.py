@@ -135,6 +135,8 @@ class Counterfactuals:
         names = {each.name: name for name, each in self._machines.items()}
         passed = [names[each] for each in question.path if each in names]
         near, far = self._node_with(source), self._node_with(ip)
+        if source in self._pods and not near:
+            return None  # The pod's node is not in this node's topology, so it has no replica.
         if far and passed and not near:
             near = passed[0]  # It has translated a Service's address for an outside client.
         start = self._machines[near] if near else self._topology.by_address.get(source)
