@@ -355,12 +355,8 @@ class CalicoCni:
 
     async def _release(self, container_id: str, record: _Record) -> None:
         """Release the address last: no other pod may get it while an endpoint still has it."""
-        interface = host_interface(record.namespace, record.pod)
-        if await self._delete_endpoint(container_id, record):
-            pod_links.disconnect(self._kernel, record.netns, IFNAME, interface)
-        elif record.netns in self._kernel.netns_names():
-            # The host's interface belongs to a newer sandbox: remove only the one in this netns.
-            pod_links.disconnect(self._kernel, record.netns, IFNAME, "")
+        await self._delete_endpoint(container_id, record)
+        pod_links.disconnect(self._kernel, record.netns, IFNAME)
         async with self._ipam_lock():
             # The second is the handle of versions before 3.0.
             for handle in (
@@ -370,15 +366,15 @@ class CalicoCni:
                 with contextlib.suppress(DoesNotExistError):
                     await self._ipam.release_by_handle(handle)
 
-    async def _delete_endpoint(self, container_id: str, record: _Record) -> bool:
-        """Delete the pod's endpoint; returns False if it belongs to a newer sandbox."""
+    async def _delete_endpoint(self, container_id: str, record: _Record) -> None:
+        """Delete the pod's endpoint, unless it belongs to a newer sandbox."""
         name = endpoint_name(self._node, "k8s", record.pod)
         try:
             endpoint = await self._resources.get("WorkloadEndpoint", name, record.namespace)
         except DoesNotExistError:
-            return True
+            return
         if spec_of(endpoint).get("containerID") not in (container_id, None, ""):
-            return False
+            return
         try:
             await self._resources.delete(
                 "WorkloadEndpoint",
@@ -387,10 +383,9 @@ class CalicoCni:
                 resource_version=endpoint["metadata"]["resourceVersion"],
             )
         except DoesNotExistError:
-            return True
+            return
         except UpdateConflictError:
-            return await self._delete_endpoint(container_id, record)
-        return True
+            await self._delete_endpoint(container_id, record)
 
     async def collect(self, live: Collection[str]) -> tuple[str, ...]:
         """Clean up sandboxes that are not in ``live``; return the IDs of those cleaned up, sorted.

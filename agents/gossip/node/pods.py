@@ -138,7 +138,7 @@ class RoutedPods:
     async def delete(self, container_id: str, netns: str) -> None:
         """Undo ``add``; missing parts are no error."""
         if netns in self._kernel.netns_names():
-            pod_links.disconnect(self._kernel, netns, IFNAME, "")
+            pod_links.disconnect(self._kernel, netns, IFNAME)
         self._ipam.delete(container_id, IFNAME)
         self._pods.pop(container_id, None)
         self._devices = {name: of for name, of in self._devices.items() if of != container_id}

@@ -58,10 +58,10 @@ def connect(
                 root.sysctl[name.format(host)] = value
             _host_route(kernel, host, ip)
     except UsageError as error:
-        disconnect(kernel, netns, ifname, host)
+        disconnect(kernel, netns, ifname)
         raise CniError(f"error configuring interface {host}: {error}") from None
     except CniError:
-        disconnect(kernel, netns, ifname, host)
+        disconnect(kernel, netns, ifname)
         raise
     return pod.link(ifname).mac
 
@@ -86,15 +86,12 @@ def _host_route(kernel: Kernel, host: str, ip: int) -> None:
     kernel.root.route_replace(wanted)
 
 
-def disconnect(kernel: Kernel, netns: str, ifname: str, host: str) -> None:
-    """Remove the veth; it is no error if it is gone already."""
+def disconnect(kernel: Kernel, netns: str, ifname: str) -> None:
+    """Remove a sandbox's veth, if it exists; a newer sandbox may have its name on the host."""
     if netns in kernel.netns_names():
         pod = kernel.netns(netns)
         if ifname in pod.devices:
             pod.link_del(ifname)
-            return
-    elif host in kernel.root.devices:
-        kernel.root.link_del(host)
 
 
 def _link(kernel: Kernel, name: str) -> LinkInfo:

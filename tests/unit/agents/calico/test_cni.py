@@ -264,6 +264,16 @@ async def test_deleting_an_old_sandbox_leaves_its_pod_s_new_one_alone(node: Node
     ]
 
 
+async def test_a_dead_sandbox_leaves_the_veth_of_one_that_is_being_added(node: Node) -> None:
+    await node.add(Pod("web"), "old")
+    node.kernel.netns_del("cni-old")
+    await node.add(Pod("web"), "new")
+    # ADD creates the veth before it stores the endpoint.
+    await node.resources.delete("WorkloadEndpoint", "kube--1-k8s-web-eth0", "default")
+    assert await node.cni.collect(["new"]) == ("old",)
+    assert "eth0" in node.kernel.netns("cni-new").devices
+
+
 async def test_an_address_under_a_pre_3_0_handle_is_also_released(node: Node) -> None:
     await node.add(Pod("web"))
     await node.cluster.take("kube-1", handle="default.web")
