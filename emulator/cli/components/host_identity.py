@@ -35,6 +35,14 @@ def address_towards(host: str) -> str | None:
     return None if own == other or other.startswith("127.") else str(own)
 
 
+def has_lost(address: str, server: str) -> bool:
+    """Return whether this host no longer reaches ``server`` from ``address``."""
+    try:
+        return address_towards(server) not in (None, address)
+    except OSError:
+        return True
+
+
 async def until_moved(address: str, server: str) -> str:
     """Describe the change once this host reaches ``server`` from another than ``address``."""
     while True:

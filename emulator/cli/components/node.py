@@ -8,7 +8,7 @@ import datetime
 import os
 from typing import TYPE_CHECKING, NoReturn
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components.adoption import Adoption
 from podwire.emulator.cli.components.cluster_options import add_cluster_options
 from podwire.emulator.cli.components.foreground import (
@@ -16,7 +16,12 @@ from podwire.emulator.cli.components.foreground import (
     join_cluster,
     run_in_terminal,
 )
-from podwire.emulator.cli.components.host_identity import address_towards, host_name, until_moved
+from podwire.emulator.cli.components.host_identity import (
+    address_towards,
+    has_lost,
+    host_name,
+    until_moved,
+)
 from podwire.emulator.cli.components.recorder import wait_for_network
 from podwire.emulator.cli.components.show_option import add_show_option, shown_details
 from podwire.emulator.cluster.spec.node_addresses import NodeRequest, check_given_ip
@@ -67,9 +72,9 @@ def run(args: argparse.Namespace) -> int:
     if not args.wait >= 0:
         raise UsageError(f"--wait must be a non-negative number of seconds, got {args.wait:g}")
     args.show = shown_details(args.show, os.environ)
-    wait_for_network(args.command_line)
     adoption = Adoption(args)
     plan = adoption.plan
+    wait_for_network(args.command_line)
     host = _underlay(plan, args.underlay)
     name = args.name or host_name(host, lambda name: os.path.isdir(plan.node_root(name)))
     check_node_name(name, "--name")
@@ -88,7 +93,12 @@ def run(args: argparse.Namespace) -> int:
                 # A container's name may be unknown at its new address.
                 switch.restart(() if args.name else (f"--name={name}",))
 
-            await _serve(args, adoption, NodeRequest(name, ip, host), registry, env, restart)
+            try:
+                await _serve(args, adoption, NodeRequest(name, ip, host), registry, env, restart)
+            except (PodwireError, OSError, ExceptionGroup):
+                if args.underlay is None and host and has_lost(host, plan.api_host):
+                    restart(f"the host address {host} was lost during the start")
+                raise
 
         return run_in_terminal(component, name, directory, args.command_line)
 

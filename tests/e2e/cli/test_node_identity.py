@@ -26,6 +26,15 @@ from podwire.emulator.cli.main import main
 host_identity.address_towards = lambda server: pathlib.Path(sys.argv[1]).read_text() or None
 sys.exit(main(sys.argv[2:]))
 """
+# Runs a node that loses its host address after it has chosen it, and before it binds to it.
+UNLUCKY = """
+import sys
+from podwire.emulator.cli.components import host_identity, node
+from podwire.emulator.cli.main import main
+node.address_towards = lambda server: "192.0.2.9"
+host_identity.address_towards = lambda server: "192.0.2.10"
+sys.exit(main(sys.argv[1:]))
+"""
 
 
 def command(podwire: Podwire, name: str, *options: str) -> tuple[str, ...]:
@@ -118,6 +127,14 @@ def test_a_node_restarts_in_place_when_its_host_address_changes(terminals: Termi
     assert field(podwire, "pid")["ann"] == terminals.running["ann"].pid
     until_pods_connect(podwire)
     assert identities(podwire) == before
+
+
+def test_a_node_restarts_if_it_loses_its_address_while_starting(terminals: Terminals) -> None:
+    assert terminals.interrupt("bob") == 0
+    terminals.open("bob", sys.executable, "-c", UNLUCKY, *command(terminals.podwire, "bob"))
+    screen = terminals.screen("bob")
+    wait_for("it is ready", lambda: "ready: node bob" in screen.read_text())
+    assert "192.0.2.9 was lost during the start; restarting" in screen.read_text()
 
 
 def test_a_calico_node_that_is_deleted_before_the_registration_is_restored(
