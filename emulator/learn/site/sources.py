@@ -20,7 +20,8 @@ _UNUSED: Final = re.compile(
     r"\.(so(\.\d+)*|dylib|pyd|dll|c|cpp|h|pyx|pxd|pxi|pyc|pyi|pth|proto|typed|hash|sha256)$"
     r"|(^|/)(\.|__pycache__/)|\.dist-info/"
     r"|^podwire/emulator/(cluster/multihost|compare|learn/site|reach)/"
-    r"|^podwire/emulator/testing/(plugin|search|serving)/"
+    r"|^podwire/emulator/testing/(attached|plugin|search|serving)/"
+    r"|^podwire/agents/node/terminal/"
 )
 _LICENSE: Final = re.compile(r"\.dist-info/(licenses/|LICEN[CS]E|COPYING|NOTICE)")
 
