@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
 
 # Up to this many nodes that start together discover each other.  That takes CPU time for each pair.
-MAX_DISCOVERING: Final = 4
+MAX_DISCOVERING: Final = 3
 
 
 def begins_alone(config: NodeConfig) -> bool:
