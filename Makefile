@@ -166,6 +166,7 @@ mutants: setup
 lint: setup wording
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/python -m tests.source_rules.check
 
 # User-facing text and test names use the standard terms.
 wording: setup

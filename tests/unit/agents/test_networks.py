@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import ast
 import importlib.metadata
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
-import podwire
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
@@ -20,6 +17,7 @@ from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 EXAMPLE = ROOT / "examples" / "own-network"
 FOREIGN = """
@@ -44,26 +42,6 @@ async def run(args, cluster):
     print(cluster.name, args.word)
     return 3
 '''
-
-
-@pytest.mark.slow
-def test_only_a_network_s_own_folder_knows_its_name() -> None:
-    package = Path(podwire.__file__).parent
-    outside = [*(package / "emulator").rglob("*.py"), *(package / "agents/node").rglob("*.py")]
-    # They write cluster files for people who come from kind and k3d.
-    outside.remove(package / "emulator/cluster/spec/other_tools.py")
-    outside.remove(package / "emulator/cluster/spec/kind_config/translation.py")
-    assert len(outside) > 100
-    # Parsing only files with a quoted name takes a twentieth of the time.
-    quoted = [f"{quote}{name}{quote}" for name in networks.NAMES for quote in "'\""]
-    suspects = [path for path in outside if any(word in path.read_text() for word in quoted)]
-    found = [
-        f"{path}:{node.lineno}"
-        for path in suspects
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.Constant) and node.value in networks.NAMES
-    ]
-    assert found == []
 
 
 @pytest.mark.parametrize("name", networks.NAMES)

@@ -1,14 +1,9 @@
-"""Suggested commands name their cluster, and are never assembled as text."""
+"""Suggested commands name their cluster, and quote their arguments."""
 
 from __future__ import annotations
 
-import ast
-import re
-from pathlib import Path
-
 import pytest
 
-from podwire.emulator import diagnosis
 from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.text.printable import printable
 
@@ -35,18 +30,3 @@ def test_a_command_names_its_cluster_unless_every_shell_selects_it(
 def test_escaping_keeps_ordinary_text_and_can_be_repeated() -> None:
     escaped = printable("é\\ 名\x1b[2J\n\x9b\u202e\udcff")
     assert escaped == r"é\ 名\x1b[2J\n\x9b\u202e\udcff" == printable(escaped)
-
-
-def test_diagnosis_formats_no_variable_into_a_command() -> None:
-    command = re.compile(r"(^|: |')(kubectl|podwire) [^'{]*\{(?!(server\.)?[A-Z_]+\})")
-    found = [
-        f"{path.name}:{node.lineno}"
-        for path in Path(diagnosis.__file__).parent.rglob("*.py")
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.JoinedStr) and command.search("".join(map(_template, node.values)))
-    ]
-    assert not found, "use Command, suggest or kubectl, which quote their arguments"
-
-
-def _template(part: ast.expr) -> str:
-    return str(part.value) if isinstance(part, ast.Constant) else ast.unparse(part)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import re
 
 import pytest
@@ -13,43 +12,11 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.paths import ROOT
 
 TABLE = ROOT / "emulator/base/eras.py"
-# These read the cluster file, or the flags --era and --style.
-READERS = {
-    "emulator/cluster/spec/cluster_file.py",
-    "emulator/cluster/spec/options.py",
-    "emulator/cli/exec.py",
-    "emulator/cli/shell.py",
-    "agents/node/commands.py",
-}
-SOURCES = {
-    str(path.relative_to(ROOT)): path.read_text()
-    for package in ("agents", "emulator", "etcd")
-    for path in (ROOT / package).rglob("*.py")
-    if path != TABLE
-}
-
-
-def test_only_the_table_contains_era_names() -> None:
-    quoted = re.compile(rf"""["']({"|".join(eras.ERAS)})["']""")
-    found = [
-        f"{name}:{node.lineno}"
-        for name, text in SOURCES.items()
-        if quoted.search(text)
-        for node in ast.walk(ast.parse(text))
-        if isinstance(node, ast.Constant) and node.value in eras.ERAS
-    ]
-    assert not found
-
-
-def test_only_the_readers_of_files_and_flags_identify_an_era() -> None:
-    identifies = re.compile(
-        r"\b(ERAS|find_era|KUBEADM_2018|COREOS_2017)\b|\.era(\.name)? (==|!=|is |in |not in )"
-    )
-    assert {name for name, text in SOURCES.items() if identifies.search(text)} <= READERS
 
 
 def test_every_behavior_is_read_and_differs_between_eras() -> None:
-    used = {word for text in SOURCES.values() for word in re.findall(r"\.(\w+)", text)}
+    paths = [path for top in ("agents", "emulator", "etcd") for path in (ROOT / top).rglob("*.py")]
+    used = set(re.findall(r"\.(\w+)", "".join(path.read_text() for path in paths if path != TABLE)))
 
     def check(records: list[tuple[object, ...]]) -> None:
         for field in records[0]._fields:

@@ -1,5 +1,5 @@
 """Interpreter tricks stay in base/cpython, and one switch turns them off.  All other patches are in
-the table of testing/patches, and aiohttp's other private parts in one adapter.  Import contracts
+the table of testing/patches; tests/source_rules checks the rest of the source.  Import contracts
 in pyproject.toml cover ctypes and redirects.py."""
 
 from __future__ import annotations
@@ -21,15 +21,6 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-FENCED = ("emulator/base/cpython/", "emulator/host/")
-ADAPTER = ("emulator/net/aio/stack_http.py", "emulator/net/aio/stack_connector.py")
-# Attributes that the standard library documents as settings.
-SETTINGS = {
-    *("sys.stdout", "sys.stderr", "sys.pycache_prefix", "sys.dont_write_bytecode"),
-    *("tempfile.tempdir", "logging.lastResort"),
-}
-# Only these calls and the target of a comprehension can write an attribute within an expression.
-PATCH_IN_A_VALUE = re.compile(r"setattr|delattr|for [\w, ()*]*\w\.\w[\w., ()*]* in\b")
 
 # The code that handles the objects of a user's libraries.
 TEST_API = (
@@ -44,47 +35,6 @@ OPEN_ATTRIBUTES = {
     "tempdir",  # tempfile
     *("_podwire_clock", "_chaos"),
 }
-
-
-def outside_of_values(tree: ast.AST) -> Iterator[ast.AST]:
-    """Yield the statements, imported names and assignment targets: a quarter of all nodes."""
-    pending = [tree]
-    while pending:
-        node = pending.pop()
-        yield node
-        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
-        if is_target or not isinstance(node, ast.expr):
-            pending += ast.iter_child_nodes(node)
-
-
-def patches(text: str) -> Iterator[str]:
-    """Yield the attributes of imported names that are assigned or deleted."""
-    walk = ast.walk if PATCH_IN_A_VALUE.search(text) else outside_of_values
-    nodes = list(walk(ast.parse(text)))
-    aliases = (node for node in nodes if isinstance(node, ast.alias))
-    imported = {(alias.asname or alias.name).partition(".")[0] for alias in aliases}
-    for node in nodes:
-        match node:
-            case ast.Attribute(ctx=ast.Store() | ast.Del()):
-                target = ast.unparse(node)
-            case ast.Call(func=ast.Name("setattr" | "delattr"), args=[owner, *_]):
-                target = ast.unparse(owner)
-            case _:
-                continue
-        if target.partition(".")[0] in imported and target not in SETTINGS:
-            yield target
-
-
-def private_uses(tree: ast.AST) -> Iterator[str]:
-    """Yield subclasses of aiohttp's classes, and private attributes of its usual objects."""
-    for node in ast.walk(tree):
-        match node:
-            case ast.ClassDef(bases=bases):
-                names = map(ast.unparse, bases)
-                yield from (name for name in names if name.startswith(("web.", "aiohttp.")))
-            case ast.Attribute(ast.Name("request" | "response" | "session" | "connector"), name):
-                if name.startswith("_") and name not in ("_replace", "_asdict"):
-                    yield ast.unparse(node)
 
 
 def declared_fields(tree: ast.AST) -> set[str]:
@@ -137,13 +87,6 @@ def parse_all(*tops: str) -> dict[str, ast.AST]:
 
 
 def test_the_checks_find_violations() -> None:
-    code = "import a.b\nfrom c import D\na.b.x = own.y = 1\ndel D.z\nsetattr(a, 'w', 1)"
-    assert sorted(patches(code)) == ["D.z", "a", "a.b.x"]
-    code = "def f():\n  import a\n  with g() as (a.x, *a.y): a.z += a.read"
-    assert sorted(patches(code)) == ["a.x", "a.y", "a.z"]
-    assert list(patches("import a\nprint([0 for n, a.x in pairs])")) == ["a.x"]
-    code = "class R(web.Response): request._version"
-    assert list(private_uses(ast.parse(code))) == ["web.Response", "request._version"]
     code = "class A:\n  own: int\nx.own = x.known = loop._ready = thread.run = 1\nsetattr(x, y, 1)"
     found = object_patches(ast.parse(code), {"known"})
     assert sorted(found) == ["loop._ready", "setattr(x, y, 1)", "thread.run"]
@@ -167,20 +110,6 @@ def test_the_test_api_patches_objects_only_through_the_table() -> None:
     public = {name for name in fields if not name.startswith("_")}
     checked = (name for name in trees if name.startswith(TEST_API))
     assert not [(name, each) for name in checked for each in object_patches(trees[name], public)]
-
-
-@pytest.mark.slow
-def test_the_source_has_no_violations() -> None:
-    found = []
-    for path in (
-        each for top in ("emulator", "agents", "etcd") for each in (ROOT / top).rglob("*.py")
-    ):
-        name, text = str(path.relative_to(ROOT)), path.read_text()
-        if not name.startswith(FENCED):
-            found += [(name, each) for each in patches(text)]
-        if name not in ADAPTER and "aiohttp" in text:
-            found += [(name, each) for each in private_uses(ast.parse(text))]
-    assert not found
 
 
 def sample() -> None:
