@@ -6,16 +6,15 @@ import glob
 import os
 import random
 import re
-import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.mutants.mutations import Mutant, find_mutants
+from tests.suite.related import SOURCE, ScopeError, git, tests_of_packages
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-SOURCE = ("emulator", "agents", "etcd")
 # The gate's tests that run in one process.
 TIERS = ("tests/unit", "tests/property")
 
@@ -42,10 +41,6 @@ _NEW_FILE = re.compile(r"\+\+\+ b/(.+)")
 _HUNK = re.compile(r"@@ -\S+ \+(\d+)(?:,(\d+))? @@")
 
 
-class ScopeError(Exception):
-    """The arguments name no source code."""
-
-
 def package_mutants(package: str) -> list[Mutant]:
     """Return the mutants of a directory, a file, or one of the ``CORES``."""
     files = []
@@ -68,14 +63,12 @@ def package_mutants(package: str) -> list[Mutant]:
 def changed_mutants(commit: str) -> list[Mutant]:
     """Return the mutants of the lines that differ from a commit, including those of new files."""
     patterns = [f"{directory}/*.py" for directory in SOURCE]
-    diff = _git(
-        "diff", "--unified=0", "--find-renames", "--end-of-options", commit, "--", *patterns
-    )
+    diff = git("diff", "--unified=0", "--find-renames", "--end-of-options", commit, "--", *patterns)
     mutants = []
     for path, lines in changed_lines(diff).items():
         candidates = find_mutants(path, Path(path).read_text())
         mutants += [mutant for mutant in candidates if mutant.line in lines]
-    for path in _git("ls-files", "--others", "--exclude-standard", *patterns).splitlines():
+    for path in git("ls-files", "--others", "--exclude-standard", *patterns).splitlines():
         mutants += find_mutants(path, Path(path).read_text())
     return mutants
 
@@ -105,57 +98,6 @@ def draw(
 
 
 def tests_of(paths: Iterable[str]) -> list[str]:
-    """Return the gate's test files that belong to the packages of some source files.
-
-    A test file belongs to a package if it is in the package's directory in ``tests/unit``, or
-    imports the package, itself or through another module of the tests.
-    """
-    packages = {_package(Path(path)) for path in paths}
-    modules = {_dotted("podwire" / package) for package in packages}
-    for helper in Path("tests").rglob("*.py"):
-        if not helper.name.startswith("test_") and _imports(helper, modules, "podwire."):
-            modules.add(_dotted(helper.with_suffix("")))
-    mirrors = list(map(_unit_directory, packages))
-
-    files = []
-    for tier in TIERS:
-        for file in sorted(Path(tier).rglob("test_*.py")):
-            if any(map(file.is_relative_to, mirrors)) or _imports(file, modules, ""):
-                files.append(str(file))
-    return files
-
-
-def _package(file: Path) -> Path:
-    """Return the directory above a file's ``core``, or else the file's own directory."""
-    for directory in file.parents:
-        if directory.name == "core":
-            return directory.parent
-    return file.parent
-
-
-def _unit_directory(package: Path) -> Path:
-    """Return a package's directory in ``tests/unit``, or else that of the package around it."""
-    directory = Path("tests/unit", str(package).removeprefix("emulator/"))
-    while not directory.is_dir() and directory.parent.name not in ("unit", "agents"):
-        directory = directory.parent
-    return directory
-
-
-def _dotted(path: Path) -> str:
-    return ".".join(path.parts)
-
-
-def _imports(file: Path, modules: Collection[str], prefix: str) -> bool:
-    """Return whether a file imports from one of those ``modules`` that start with ``prefix``."""
-    wanted = tuple(f"{module}." for module in modules if module.startswith(prefix))
-    for module, names in re.findall(r"^from (\S+) import (.*)", file.read_text(), re.MULTILINE):
-        if any(f"{module}.{name}.".startswith(wanted) for name in names.split(", ")):
-            return True
-    return False
-
-
-def _git(*arguments: str) -> str:
-    result = subprocess.run(["git", *arguments], capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise ScopeError(result.stderr.strip())
-    return result.stdout
+    """Return the gate's test files that belong to the packages of some source files."""
+    files = [file for tier in TIERS for file in sorted(Path(tier).rglob("test_*.py"))]
+    return [str(file) for file in tests_of_packages(map(Path, paths), files)]
