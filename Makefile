@@ -11,7 +11,8 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
+.PHONY: help affected test-released search-examples source-rules \
+  setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
@@ -19,7 +20,7 @@ unexport PYTHONDONTWRITEBYTECODE
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
-setup: $(VENV)/.installed
+setup: $(VENV)/.installed ## Create the virtual environment, with the locked dependencies
 
 $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
@@ -37,14 +38,24 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	@$(BIN)/python -c 'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.preload'
 	@touch $@
 
-demo: setup
+help: ## List these targets
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+demo: setup ## Start a cluster, give a guided tour, and remove it
 	$(BIN)/podwire demo
 
 # Every step runs even if an earlier one fails, and any failure fails the target.
 STEPS = $(MAKE) --no-print-directory --keep-going
 CONCURRENT_STEPS = $(STEPS) --jobs --output-sync=target
+# A target that is SUMMARIZED ends with a table of its TIMED commands, and the count of all their tests.
+SUMMARIZED = $(BIN)/python -m tests.suite.steps summarize
+TIMED = $(BIN)/python -m tests.suite.steps run $@
+# SHARD=k/n selects a share of the test files, and with $(call in_shard,STEPS) of the other steps.
+SHARDS = $(BIN)/python -m tests.suite.shards "$(SHARD)"
+in_shard = setup $(if $(SHARD),$$($(SHARDS) $(1)),$(1))
 HYPOTHESIS_PROFILE ?= brief
-PYTEST = $(BIN)/python -m pytest --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE)
+PYTEST = $(TIMED) $(BIN)/python -m pytest --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE) \
+  $(if $(SHARD),--shard $(SHARD)) $(PYTEST_ARGS)
 CPUS = $(shell nproc 2>/dev/null || sysctl -n hw.ncpu)
 # $(call workers,N): the tests of a file share a cluster, so they stay on one worker.  A worker that
 # dies fails the run and is not replaced, because xdist would run its last test again.
@@ -73,12 +84,12 @@ GATE = $(GATE_UNIT) $(GATE_CLUSTERS)
 HOST_PROGRAMS = basename bash cat cp dirname env grep sed sh sleep
 GATE_PATH = PATH="$(abspath $(BIN)):$(abspath $(VENV))/host-programs"
 
-test: setup
-	@$(CONCURRENT_STEPS) gate-checks gate-unit gate-clusters
+test: setup ## Run the gate: linters, type checks and the main tests
+	@$(SUMMARIZED) $(CONCURRENT_STEPS) gate-checks gate-unit gate-clusters
 
 # With a low priority, these use the CPU time that the tests leave.
 gate-checks:
-	@nice -n 5 $(STEPS) --jobs 1 $(GATE_CHECKS)
+	@nice -n 5 $(STEPS) --jobs 1 $(call in_shard,$(GATE_CHECKS))
 
 # Each half gets half of the CPUs, so two CPUs need no xdist.  With so many short tests, its reports
 # and the collection of all tests by each worker take a tenth of the time.
@@ -87,9 +98,7 @@ gate-unit: gate-unit-first gate-unit-second
 gate-unit-first: UNIT_PATHS = $(GATE_UNIT_FIRST)
 gate-unit-second: UNIT_PATHS = $(addprefix --ignore=,$(GATE_UNIT_FIRST)) $(GATE_UNIT)
 gate-unit-first gate-unit-second: $(VENV)/host-programs
-	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(UNIT_PATHS) \
-	  -p tests.support.early_exit --unfinished-file=$(VENV)/$@.unfinished
-	@[ ! -e $(VENV)/$@.unfinished ] || { echo "$@: pytest exited during a test" >&2; exit 1; }
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(UNIT_PATHS)
 
 gate-clusters: $(VENV)/host-programs
 	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_CLUSTERS)
@@ -98,18 +107,17 @@ $(VENV)/host-programs: Makefile | setup
 	@rm -rf $@ && mkdir $@
 	@for name in $(HOST_PROGRAMS); do ln -s "$$(command -v $$name)" $@/$$name || exit; done
 
-test-all: setup
-	@$(STEPS) --jobs 1 test test-rest
+test-all: setup ## Run the gate and the rest, as CI does
+	@$(SUMMARIZED) $(STEPS) --jobs 1 test test-rest
 
-# Everything that the gate leaves out.  .ci/install-peers installs the programs that it needs.
 SUITE = tests examples
 SIMULATIONS = tests/sim
 REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(GATE))
-# test-compiled repeats the packet tests after minutes of compiling, so only a thorough run has it.
+# Only a thorough run repeats the packet tests after minutes of compiling, and the search examples.
 REST_BUILDS = test-compose test-lowest dashboard-types \
-  $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled)
-test-rest: setup
-	@$(STEPS) --jobs 1 rest-concurrent rest-serial
+  $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled search-examples)
+test-rest: setup ## Run the tests that the gate leaves out (needs root and .ci/install-peers)
+	@$(SUMMARIZED) $(STEPS) --jobs 1 rest-concurrent rest-serial
 
 rest-concurrent:
 	@$(CONCURRENT_STEPS) rest-suite rest-background
@@ -119,7 +127,7 @@ rest-suite: setup
 	$(REST_PYTEST) $(call workers,$(CPUS) * 2) --ignore=$(SIMULATIONS) $(SUITE)
 
 rest-background:
-	@$(STEPS) --jobs 1 $(REST_BUILDS) rest-simulations
+	@$(STEPS) --jobs 1 $(call in_shard,$(REST_BUILDS)) rest-simulations
 
 # Tests in virtual time never wait.  With a low priority, they use the CPU time that the others
 # leave, so they need a longer timeout.
@@ -131,92 +139,108 @@ rest-serial: setup
 	$(PYTEST) -m serial $$(grep -rlF --include='test_*.py' mark.serial $(SUITE))
 
 # compose.yaml on the host's Docker engine, or as root on a private one.
-test-compose: setup
-	PATH="$(abspath $(BIN)):$$PATH" tests/compose/run --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE)
+test-compose: setup ## Test compose.yaml on a Docker engine
+	PATH="$(abspath $(BIN)):$$PATH" $(TIMED) tests/compose/run --quiet \
+	  --hypothesis-profile $(HYPOTHESIS_PROFILE) $(PYTEST_ARGS)
 
-# The pytest plugin with the oldest Python and the lowest declared versions of the dependencies.
-test-lowest: setup
-	PATH="$(abspath $(BIN)):$$PATH" HYPOTHESIS_PROFILE=$(HYPOTHESIS_PROFILE) tests/lowest/run
+test-lowest: setup ## Test with the oldest Python and the lowest versions of the dependencies
+	PATH="$(abspath $(BIN)):$$PATH" HYPOTHESIS_PROFILE=$(HYPOTHESIS_PROFILE) $(TIMED) tests/lowest/run
 
 # Virtual time on macOS.  On Linux, tests/support/macos imitates it.
 MACOS_PATHS = tests/sim tests/unit/base/test_linux.py tests/unit/net/stack tests/unit/userland \
   $(addprefix tests/e2e/testing/test_,determinism.py fault_search.py served_*.py virtual_plugin.py)
-test-macos: setup
+test-macos: setup ## Test virtual time on macOS, or under an imitation of it
 	PYTHONPATH="$(abspath tests/support/macos/startup)" $(PYTEST) -p tests.support.macos.linux_only \
 	  $(call workers,$(CPUS)) -m "not serial" $(MACOS_PATHS)
 
 # Four times the random examples, and the tests marked "thorough": before a release, and after changes
 # to the lower layers.
-thorough: setup
+thorough: setup ## Run test-all with its repetitions and more random examples [SHARD=k/n]
+	@$(if $(SHARD),$(SHARDS) >/dev/null)
 	@$(STEPS) test-all HYPOTHESIS_PROFILE=whole
-	$(PYTEST) --timeout 0 examples/testing/search/test_*.py
+
+# With all of their runs; tests/e2e gives them fewer.
+search-examples: setup
+	$(TIMED) $(BIN)/python -m pytest --quiet --timeout 0 examples/testing/search/test_*.py
+
+# One process, because some of the selected tests may be serial.  JOBS=N starts workers.
+affected: BASE ?= HEAD
+affected: JOBS ?= 1
+affected: HYPOTHESIS_PROFILE = whole
+affected: setup ## Run the tests of what changed since a commit [BASE=HEAD] [JOBS=1]
+	@files=$$($(BIN)/python -m tests.suite.affected "$(BASE)") && \
+	  { [ -z "$$files" ] || $(PYTEST) $(call workers,$(JOBS)) $$files; }
+
+test-released: setup ## Run the last two releases' examples and API tests against this tree
+	$(BIN)/python -m tests.released.suites $(PYTEST_ARGS)
 
 # Branch coverage of the pure cores and the network stack, by the tests that run in one process.
-coverage: setup
+coverage: setup ## Measure the branch coverage of the pure cores, into htmlcov/
 	$(PYTEST) $(call workers,$(CPUS)) -m "not serial" --timeout 0 --cov --cov-report term --cov-report html \
 	  tests/unit tests/property tests/sim
 
-# One-line bugs in a PACKAGE, or in the lines changed since BASE, that the gate's tests do not catch.
 mutants: JOBS ?= $(CPUS)
-mutants: setup
+mutants: setup ## List one-line bugs that the gate misses [BASE=COMMIT] [PACKAGE=PATH]
 	$(BIN)/python -m tests.mutants $(PACKAGE) --jobs $(JOBS) $(if $(BASE),--since $(BASE)) \
 	  $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(SEED),--seed $(SEED)) $(if $(FOLDS),--folds $(FOLDS)) \
 	  $(if $(SUMMARY),--summary) $(if $(TESTS),--tests $(TESTS))
 
-lint: setup wording
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/python -m tests.source_rules.check
+lint: setup wording source-rules ## Check the style, the wording and the rules for the source
+	$(TIMED) $(BIN)/ruff check .
+	$(TIMED)-format $(BIN)/ruff format --check .
 
-# User-facing text and test names use the standard terms.
-wording: setup
-	$(BIN)/python -m docs.tools.wording
+source-rules: setup
+	$(TIMED) $(BIN)/python -m tests.source_rules.check
+
+wording: setup ## Report non-standard terms
+	$(TIMED) $(BIN)/python -m docs.tools.wording
 
 # The documentation site, in dist/site.  A broken link or anchor fails the build.
-MKDOCS = NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs
-docs: setup
-	$(MKDOCS) build
+MKDOCS = env NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs
+docs: setup ## Build the manual in dist/site, and check its links
+	$(TIMED) $(MKDOCS) build
 
-docs-serve: setup
+docs-serve: setup ## Serve the manual on localhost
 	$(MKDOCS) serve
 
 # The published site: the documentation, and below it the lessons that run in a browser.  The export
 # needs Node.js and npm's registry, and comes second because MkDocs empties dist/site.
 LESSONS_DIRECTORY = learn
-site: setup
+site: setup ## Build the manual with the lessons for browsers
 	SITE_LESSONS=$(LESSONS_DIRECTORY) $(MKDOCS) build
 	$(BIN)/podwire learn export dist/site/$(LESSONS_DIRECTORY)
 
 # The reference pages and the schema in docs/ that come from the code.  A test fails if one is stale.
-generate: setup
+generate: setup ## Regenerate the reference pages, the schema and the type stub
 	$(BIN)/python -m docs.tools.generate
 
 # The manual's pictures of the map, from real clusters; it needs Chromium.  GALLERY=DIR writes each
 # pod network with 3, 30 and 300 nodes to DIR instead, and NODES="3 30" selects the sizes.
-screenshots: setup
+screenshots: setup ## Regenerate the pictures of the map [GALLERY=DIR]
 	$(BIN)/python -m tests.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \
 	  $(if $(NODES),--nodes $(NODES))
 
 # The README's animation, from a run of the gossip demo; it needs Chromium.
-animation: setup
+animation: setup ## Regenerate the README's animation
 	$(BIN)/python -m tests.screenshots.animation
 
-types: python-types dashboard-types
+types: python-types dashboard-types ## Check the types of the Python code and the dashboard
 
 python-types: setup
-	$(BIN)/mypy
+	$(TIMED) $(BIN)/mypy
 
-dashboard-types:
-	tests/dashboard-types/run
+dashboard-types: setup
+	$(TIMED) tests/dashboard-types/run
 
 # With a shared cache, the second run would take the first one's file times for its own.
-contracts: setup
-	$(BIN)/lint-imports
-	$(BIN)/lint-imports --config tests/import-cycles.toml --cache-dir .import_linter_cache/cycles
+contracts: setup ## Check the import contracts
+	$(TIMED) $(BIN)/lint-imports
+	$(TIMED)-cycles $(BIN)/lint-imports --config tests/import-cycles.toml \
+	  --cache-dir .import_linter_cache/cycles
 
 # During development: the tests that run in one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
-unit: setup
+unit: setup ## Run the fast tests that start no process
 	$(PYTEST) $(call workers,$(CPUS)) --capture=sys -m "not slow and not serial" \
 	  tests/unit tests/property tests/sim
 
@@ -229,7 +253,7 @@ PARTITIONS := tests/sim/networks/test_gossip_partitions.py tests/sim/networks/te
 
 # Randomized fault tests with new seeds, and their outage limits.  SEED=… replays one.
 torture: SECONDS ?= 3600
-torture: setup
+torture: setup ## Run randomized fault tests for hours [SECONDS=3600] [SEED=N]
 	$(BIN)/python -m tests.torture --seconds $(SECONDS) $(if $(SEED),--seed $(SEED))
 	$(if $(SEED),,$(BIN)/python -m tests.torture.outages)
 	$(if $(SEED),,$(BIN)/python -m tests.torture.cycles)
@@ -242,84 +266,84 @@ torture: setup
 
 # Scores trace and diagnose on generated faults, in about 6 s of CPU time for each.
 judge: SEEDS ?= 0:200
-judge: setup
+judge: setup ## Score trace and diagnose on generated faults [SEEDS=0:200]
 	$(BIN)/python -m tests.judge --seeds $(SEEDS) --jobs $(CPUS)
 
 # Judges gossip routing on generated graphs, in about a second of CPU time for each.
 routing-judge: SEEDS ?= 0:1000
-routing-judge: setup
+routing-judge: setup ## Test gossip routing on generated graphs [SEEDS=0:1000]
 	$(BIN)/python -m tests.routing_judge --seeds $(SEEDS) --jobs $(CPUS)
 
 # Separately started components under generated faults.  A sequence mostly waits for timers.
 component-judge: SEEDS ?= 0:5
 component-judge: DRIVER ?= processes
 component-judge: JOBS ?= $$(($(CPUS) * 2))
-component-judge: setup
+component-judge: setup ## Test separate components under faults [SEEDS=0:5] [DRIVER=processes]
 	$(BIN)/python -m tests.component_judge --driver $(DRIVER) --seeds $(SEEDS) --jobs $(JOBS) \
 	  $(if $(NETWORKS),--networks $(NETWORKS))
 
 # The built-in control plane compared with the real one: all scenarios, or SCENARIOS, and SEEDS.
 differential: SEEDS ?= 0:40
-differential: setup
+differential: setup ## Compare the built-in control plane with the real one [SEEDS=0:40]
 	$(BIN)/python -m tests.differential --seeds $(SEEDS) $(if $(SCENARIOS),--scenarios $(SCENARIOS))
 
 # Kubernetes' own tests, built from Debian's source package: half an hour, the first time more.
 # SUITES="network apps" runs some of them.
-conformance: setup
+conformance: setup ## Run Kubernetes' conformance tests [SUITES=NAMES]
 	$(BIN)/python -m tests.conformance $(SUITES)
 
 # All tests with the real control plane, in its oldest and newest tested version; it needs micromamba.
 # PODWIRE_TEST_KUBERNETES=1.32 selects another version.
-upstream: setup
+upstream: setup ## Test the oldest and the newest supported real control plane
 	$(BIN)/python -m tests.support.upstream
 	PODWIRE_TEST_SKIPS=fail $(BIN)/pytest -v tests/upstream
 
 # Every version of kubectl and helm that conda-forge has, each some 100 MB; it needs micromamba.
-clients: setup
+clients: setup ## Test every available version of kubectl and Helm
 	$(BIN)/python -m tests.support.client_versions --all
 	PODWIRE_TEST_ALL_CLIENTS=1 $(BIN)/pytest -v tests/e2e/apiserver/test_client_versions.py
 
 # The Helm chart on a real Kubernetes of three nodes, in namespaces.  It needs root, micromamba and apt.
-test-chart: setup
+test-chart: setup ## Test the Helm chart on a real Kubernetes (needs root)
 	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
 # The packet tests, in a copy of the tree whose packet path is compiled.  It needs a C compiler.
 COMPILED_PATHS = $(addprefix tests/unit/net/,stack netfilter sysctl wire test_byte_queue.py) \
   tests/property/net tests/sim/net/test_batches.py tests/sim/net/test_relay.py \
   tests/unit/cluster/client/test_packet_path.py
-test-compiled: setup
-	$(BIN)/python -m tests.support.net.compiled_copy --hypothesis-profile quick $(COMPILED_PATHS)
+test-compiled: setup ## Run the packet tests with the compiled packet path
+	$(TIMED) $(BIN)/python -m tests.support.net.compiled_copy --hypothesis-profile quick $(COMPILED_PATHS)
 
 # Prints the startup and traffic tables of docs/benchmarks.md, in about three minutes.
-bench: setup
+bench: setup ## Print the benchmarks of startup and traffic
 	$(BIN)/python -m tests.bench
 
 # Prints its tables of large clusters, pods, Services and etcd: five minutes and 10 GB of memory.
-bench-figures: setup
+bench-figures: setup ## Print the benchmarks of large clusters
 	$(BIN)/python -m tests.bench figures
 
 # Measures all of its tables, or those of SECTIONS, and writes them into the page.
-bench-page: setup
+bench-page: setup ## Measure the benchmarks, and write them into the manual [SECTIONS=NAMES]
 	$(BIN)/python -m tests.bench.results --write $(SECTIONS)
 
 # The working tree compared with a commit, in two minutes; more SECONDS narrow the intervals.
 bench-quick: BASE ?= HEAD
-bench-quick: setup
+bench-quick: setup ## Compare this tree's speed with a commit's [BASE=HEAD]
 	$(BIN)/python -m tests.bench.quick $(BASE) $(if $(SECONDS),--seconds $(SECONDS))
 
 # The packet path in C, next to its sources: three minutes.  Python then ignores changes to those
 # until "make pure" or the next "make compiled".
-compiled: setup
+compiled: setup ## Compile the packet path to C extensions
 	$(BIN)/python hatch_build.py
 
-pure:
+pure: ## Remove the compiled packet path
 	find emulator \( -name '*.so' -o -name 'compiled.*.sha256' \) -delete
 
 # The pure wheel, and one with the packet path in C for the Python of this environment.
-wheel: setup
+wheel: setup ## Build the pure and the compiled wheel
 	$(BIN)/hatchling build -t wheel
 	HATCH_BUILD_HOOK_ENABLE_CUSTOM=1 $(BIN)/hatchling build -t wheel
 
-clean: pure
+clean: pure ## Remove the virtual environment, builds and caches
 	rm -rf $(VENV) dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis \
 	  .coverage htmlcov

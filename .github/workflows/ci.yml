@@ -22,7 +22,13 @@ jobs:
     container:
       image: python:3.11-bookworm
       options: --privileged --init
-    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 90 }}
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["thorough 1/4", "thorough 2/4", "thorough 3/4", "thorough 4/4"]' || '[""]') }}
     env:
       # Pushes get the same Hypothesis examples each time.  The weekly run draws new ones, and includes
       # the tests marked "thorough".
@@ -36,7 +42,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.arguments }}
 
   # Virtual time only.  The locked google-re2 has no wheels for older versions of macOS.
   macos:

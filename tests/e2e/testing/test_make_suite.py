@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -44,9 +45,14 @@ def test_fails_once():
     open("failed", "w").close()
     assert ran_before
 """
+# The make that runs this file exports its settings.
+OF_OUTER_MAKE: Final = ("MAKE", "SHARD", "PYTEST_ARGS")
 # Loading Hypothesis' plugin would take most of the time.
 CONFTEST = "def pytest_addoption(parser): parser.addoption('--hypothesis-profile')\n"
-PYTEST_INI = "[pytest]\nmarkers = serial\naddopts = -p xdist.plugin -p tests.support.skips\n"
+PYTEST_INI = """[pytest]
+markers = serial
+addopts = -p xdist.plugin -p tests.support.skips -p tests.suite.counts -p tests.suite.shards
+"""
 
 
 def make(
@@ -65,7 +71,7 @@ def make(
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
     settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]
     settings.append(f"GATE_UNIT_FIRST={GATE_FILES[0]}")
-    env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
+    env = {name: value for name, value in os.environ.items() if not name.startswith(OF_OUTER_MAKE)}
     env |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
         ["make", *settings, *arguments],
@@ -85,6 +91,23 @@ def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
     assert sorted(ran[:3]) == sorted(f"{name} concurrent" for name in GATE_FILES)
     assert sorted(ran[3:7]) == sorted(f"{name} concurrent" for name in REST_FILES)
     assert sorted(ran[7:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
+    assert re.search(r"^rest-serial +\d+ s +\d+ s +7  ok$", out, re.MULTILINE), out
+    assert out.splitlines()[-1] == "14 passed, 0 failed, 0 skipped"
+
+
+def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
+    shares = []
+    for number in "12":
+        code, out = make(tmp_path / number, {}, "thorough", f"SHARD={number}/2")
+        assert code == 0, out
+        shares += (tmp_path / number / "ran").read_text().splitlines()
+    assert len(shares) == len(set(shares)) == 2 * len(GATE_FILES + REST_FILES)
+
+
+def test_an_invalid_shard_runs_nothing(tmp_path: Path) -> None:
+    code, out = make(tmp_path, {}, "thorough", "SHARD=0/2")
+    assert code != 0
+    assert out.count("'0/2' is not k/n") == 1, out
 
 
 @pytest.mark.thorough("dead*", "serial", "simulation")
@@ -103,12 +126,13 @@ def test_a_failed_test_fails_the_target(tmp_path: Path, target: str, file: str, 
     code, out = make(tmp_path, {file: test}, target)
     assert code != 0
     assert f"FAILED {file}::" in out, out
+    assert " passed, 1 failed, 0 skipped; failed steps: " in out
 
 
 def test_a_test_that_exits_successfully_fails_the_gate(tmp_path: Path) -> None:
-    code, out = make(tmp_path, {GATE_FILES[0]: "def test_exits(): os._exit(0)"}, "gate-unit")
+    code, out = make(tmp_path, {GATE_FILES[0]: "def test_exits(): os._exit(0)"}, "gate-unit-first")
     assert code != 0
-    assert "gate-unit-first: pytest exited during a test" in out, out
+    assert "gate-unit-first: pytest exited before the end of its run" in out, out
 
 
 def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path) -> None:
@@ -127,6 +151,6 @@ def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path
     ids=["call", "mark", "module"],
 )
 def test_ci_fails_a_skipped_test(tmp_path: Path, test: str) -> None:
-    code, out = make(tmp_path, {GATE_FILES[0]: test}, "gate-unit", skips="fail")
+    code, out = make(tmp_path, {GATE_FILES[0]: test}, "gate-unit-first", skips="fail")
     assert code != 0
     assert "no peer\nProvide what it needs" in out, out
