@@ -25,7 +25,7 @@ import msgpack
 from podwire.emulator.host.linux import calls
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 # The exit code of a command that a signal killed before it could report one.
 KILLED: Final = -signal.SIGKILL
@@ -37,9 +37,13 @@ _REQUEST_S: Final = 60.0
 
 
 class WarmPodwire:
-    """The process with the imports; the first command starts it, and it exits with the tests."""
+    """The process with the imports; the first command starts it, and it exits with the tests.
 
-    def __init__(self) -> None:
+    It runs ``module``, which passes the program of its forks to ``serve``.
+    """
+
+    def __init__(self, module: str = __name__) -> None:
+        self._module = module
         self._lock = threading.Lock()
         self._requests: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
@@ -54,6 +58,7 @@ class WarmPodwire:
         *,
         beside: int = 0,
         import_path: Sequence[str] = (),
+        cwd: str = "",
     ) -> Running:
         """Start ``podwire WORDS`` with these file descriptors as its standard streams.
 
@@ -61,7 +66,8 @@ class WarmPodwire:
         packages in the directories of ``import_path``.
         """
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        request = msgpack.packb([list(words), dict(env), os.getcwd(), beside, list(import_path)])
+        folder = cwd or os.getcwd()
+        request = msgpack.packb([list(words), dict(env), folder, beside, list(import_path)])
         with theirs:
             socket.send_fds(self._server(), [b"."], [theirs.fileno()])
             socket.send_fds(ours, [request], [stdin, stdout, stderr])
@@ -77,6 +83,7 @@ class WarmPodwire:
         *,
         beside: int = 0,
         import_path: Sequence[str] = (),
+        cwd: str = "",
     ) -> tuple[int, str, str]:
         """Run ``podwire WORDS`` and return its exit code and output, as subprocess.run does."""
         deadline = time.monotonic() + timeout_s
@@ -84,15 +91,26 @@ class WarmPodwire:
         (their_in, our_in), (our_out, their_out), (our_err, their_err) = streams
         try:
             running = self.start(
-                words, env, their_in, their_out, their_err, beside=beside, import_path=import_path
+                words,
+                env,
+                their_in,
+                their_out,
+                their_err,
+                beside=beside,
+                import_path=import_path,
+                cwd=cwd,
             )
         finally:
             for number in (their_in, their_out, their_err):
                 os.close(number)
-        output = _communicate(our_in, our_out, our_err, (stdin or "").encode(), deadline)
+        output = None
+        try:
+            output = _communicate(our_in, our_out, our_err, (stdin or "").encode(), deadline)
+        finally:
+            if output is None:  # also if the test's own timeout has expired
+                running.kill()
+                running.wait(timeout_s)
         if output is None:
-            running.kill()
-            running.wait(timeout_s)
             raise subprocess.TimeoutExpired(["podwire", *words], timeout_s)
         out, err = output
         return running.wait(max(0.0, deadline - time.monotonic())), out.decode(), err.decode()
@@ -104,7 +122,7 @@ class WarmPodwire:
                 with theirs:
                     # It exits when our side of the socket closes, at the latest when we exit.
                     self._process = subprocess.Popen(
-                        [sys.executable, "-m", __name__, str(theirs.fileno())],
+                        [sys.executable, "-m", self._module, str(theirs.fileno())],
                         pass_fds=[theirs.fileno()],
                         stdin=subprocess.DEVNULL,
                     )
@@ -197,8 +215,8 @@ def _close(selector: selectors.BaseSelector, number: int) -> None:
         os.close(number)
 
 
-def _serve(requests: socket.socket) -> None:
-    """Fork a process for each connection that arrives."""
+def serve(requests: socket.socket, main: Callable[[], int]) -> None:
+    """Run ``main`` in a fork for each connection that arrives."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the forks are reaped automatically
     while True:
         data, received, _, _ = socket.recv_fds(requests, 1, 1)
@@ -207,7 +225,7 @@ def _serve(requests: socket.socket) -> None:
         connection = socket.socket(fileno=received[0])
         if os.fork() == 0:
             requests.close()
-            _run(connection)
+            _run(connection, main)
         connection.close()
 
 
@@ -221,7 +239,7 @@ def _enter_namespaces(pid: int) -> None:
         os._exit(0)  # the child has sent the exit code
 
 
-def _run(connection: socket.socket) -> None:
+def _run(connection: socket.socket, main: Callable[[], int]) -> None:
     """Run the command in this process, and exit."""
     code = 1
     try:
@@ -281,4 +299,4 @@ if __name__ == "__main__":
     gc.freeze()  # forks would copy what the collector looks at
     use_large_pages()
     gc.enable()
-    _serve(socket.socket(fileno=int(sys.argv[1])))
+    serve(socket.socket(fileno=int(sys.argv[1])), main)
