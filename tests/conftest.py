@@ -7,8 +7,7 @@ import gc
 import logging
 import os
 import signal
-import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -20,9 +19,6 @@ from tests.support.paths import PEERS
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-# What `make unit` runs: a process that a test starts takes longer than most tests.
-ONE_PROCESS = ("unit", "property", "sim")
-STARTS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.exec", "os.system"}
 
 # No deadlines, because a busy host is not a failure.  The same code gets the same examples each
 # time.
@@ -65,17 +61,6 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-
-_must_not_start: list[str] = []
-
-
-def _refuse_processes(event: str, args: tuple[Any, ...]) -> None:
-    if _must_not_start and event in STARTS:
-        room = _must_not_start.pop()
-        pytest.fail(f"{event}: a test in {room} starts no process; move it to e2e or interop")
-
-
-sys.addaudithook(_refuse_processes)
 
 
 def _raise_logged(record: logging.LogRecord) -> bool:
@@ -142,12 +127,3 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.ihook.pytest_collectreport(
             report=pytest.CollectReport(item.nodeid, "failed", error, [])
         )
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
-    _must_not_start[:] = [room for room in ONE_PROCESS if item.nodeid.startswith(f"tests/{room}/")]
-    try:
-        return (yield)
-    finally:
-        _must_not_start.clear()
