@@ -126,7 +126,6 @@ def command(podwire: Podwire) -> list[str]:
     return [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", podwire.name]
 
 
-@pytest.mark.thorough
 def test_the_demo_passes_behind_a_proxy_and_without_kubectl(home: Path, tmp_path: Path) -> None:
     podwire = Podwire(home, f"pd{os.getpid()}")
     hide_kubectl(podwire, tmp_path, "curl")

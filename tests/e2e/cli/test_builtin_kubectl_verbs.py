@@ -184,6 +184,7 @@ subjects:
 VARYING = re.compile(
     r"(?<=debugger-)(node-0-)?\w{5}\b|(?<=LIVE-)\d+|(?<=MERGED-)\d+|\t\d{4}-.*"
     r"|(?<=creationTimestamp: ).*|(?<=uid: ).*"
+    r"|(?<=/TCP) +(\d+[ms])+(?=\n)"  # the age of a Service
 )
 
 USUAL_LINES = f"""
@@ -522,6 +523,6 @@ def test_apply_with_force_recreates_only_what_it_cannot_patch(kubectl: Kubectls)
     assert results == [(True, False, 1, {"a": "z"})] * 2
 
 
-@pytest.mark.parametrize("flag", _thorough("--server-side", "--dry-run=server"))
+@pytest.mark.parametrize("flag", ["--server-side", "--dry-run=server"])
 def test_apply_with_force_rejects_the_same_flags(kubectl: Kubectls, flag: str) -> None:
     assert kubectl.compare(f"apply --force {flag} -f -", SETTINGS % "{}").code == 1

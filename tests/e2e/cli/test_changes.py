@@ -13,7 +13,7 @@ from tests.support.harness import Podwire
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = pytest.mark.e2e
 
 
 def test_the_journal_survives_a_crash_and_a_stop(home: Path) -> None:

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 PACE = Pace(change_s=30, death_s=0.5, break_s=1, idle_s=1, look_s=0.05, settle_s=0, watch_s=1)
 
 
-@pytest.mark.thorough
 @pytest.mark.e2e
 def test_the_scenario_runs_on_real_processes_and_leaves_none_running(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

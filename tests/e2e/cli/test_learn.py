@@ -52,7 +52,9 @@ def test_each_check_of_a_walkthrough_completes_one_step(home: Path, tmp_path: Pa
         podwire.podwire("down")
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/sim/browser/test_walkthroughs.py::test_a_built_in_walkthrough_works"
+)
 @pytest.mark.parametrize("name", catalog.WALKTHROUGHS)
 def test_a_built_in_walkthrough_works_in_the_shell_of_the_host(home: Path, name: str) -> None:
     podwire = Podwire(home, name)
@@ -79,7 +81,6 @@ def test_a_lesson_whose_setup_fails_leaves_no_cluster(home: Path, tmp_path: Path
     assert not (home / "faulty").exists()
 
 
-@pytest.mark.thorough
 def test_fault_steps_interrupted_checks_and_lost_objects(home: Path, tmp_path: Path) -> None:
     path, podwire = tmp_path / "mine.yaml", Podwire(home, "faults")
     fault = [{"cut": ["node-0", "node-1"], "one_way": True}]

@@ -397,7 +397,6 @@ async def test_a_lost_connection_is_shown(page: Page, ui: Ui) -> None:
     page.errors.clear()
 
 
-@pytest.mark.thorough
 async def test_a_change_is_an_event_and_a_mark_on_the_timeline(page: Page, cluster: Podwire):
     cluster.kubectl("annotate", "service", "web", f"note={HOSTILE}")
     try:

@@ -23,7 +23,6 @@ pytestmark = pytest.mark.e2e
 SHOP, CHANGE, FLOWS = (str(ROOT / f"examples/reach/{e}.yaml") for e in ("shop", "change", "flows"))
 
 
-@pytest.mark.thorough
 def test_two_runs_print_the_same_bytes_whatever_the_encoding(tmp_path: Path) -> None:
     text = (ROOT / SHOP).read_text()
     outputs = []

@@ -41,7 +41,9 @@ def test_a_large_cluster_has_all_routes_and_a_restarted_node_skips_the_startup_b
         podwire.podwire("down")
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="test_a_large_cluster_has_all_routes_and_a_restarted_node_skips_the_startup_barrier"
+)
 def test_a_large_calico_cluster_has_all_sessions_and_applies_later_changes(home: Path) -> None:
     podwire = Podwire(home, f"cc{os.getpid()}")
     podwire.podwire("up", f"--nodes={NODES}", "--network=calico", "--detach", "--with-parent")

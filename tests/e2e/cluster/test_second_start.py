@@ -105,7 +105,6 @@ def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path, tmp_path: Path) -> N
     assert node_with_a_pod(podwire, FEW_NODES + 1) * 1024 < 8_000_000
 
 
-@pytest.mark.thorough
 def test_a_cluster_runs_a_pod_with_the_tuning_off(home: Path, tmp_path: Path) -> None:
     """The tests above run the same cluster with the tuning on."""
     podwire = Podwire(home, f"t{os.getpid()}")

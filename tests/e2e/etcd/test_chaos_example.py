@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
-@pytest.mark.thorough
 def test_a_real_etcd_keeps_its_writes_under_chaos(tmp_path: Path) -> None:
     source = (ROOT / "examples/testing/search/test_etcd.py").read_text()
     code, out = run_pytest(tmp_path, {"test_etcd.py": source}, "-rsP")

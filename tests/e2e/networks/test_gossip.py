@@ -129,7 +129,10 @@ def address_of(podwire: Podwire, pod: str) -> str:
     return address
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/sim/networks/test_gossip_network.py"
+    "::test_packets_detour_around_a_broken_link_and_return_to_it"
+)
 def test_packets_take_a_detour_while_a_firewall_stops_those_of_a_node(podwire: Podwire) -> None:
     podwire.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=3")
     podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")

@@ -80,7 +80,10 @@ def test_pods_of_the_example_network_ping_each_other_and_a_trace_explains_the_pa
         assert not any(node["restarts"] for node in podwire.status()["nodes"])
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/e2e/apiserver/test_proxy.py"
+    "::test_the_demo_passes_behind_a_proxy_and_without_kubectl"
+)
 def test_the_demo_runs_on_the_example_network(home: Path, tmp_path: Path) -> None:
     podwire = podwire_with(home, "d", EXAMPLE, metadata_of(EXAMPLE, tmp_path))
     demo = [sys.executable, "-m", "podwire", "demo", "--network", "static", "--name", podwire.name]

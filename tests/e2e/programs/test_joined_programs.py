@@ -195,7 +195,6 @@ def test_a_server_is_reached_by_its_service(cluster: UserPodwire) -> None:
 
 
 @one_user
-@pytest.mark.thorough
 def test_a_trace_follows_a_request_behind_a_real_program(cluster: UserPodwire) -> None:
     upstream = f"http://{address(cluster, 'pod', 'other')}:9"
     program = (

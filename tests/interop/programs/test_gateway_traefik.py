@@ -318,7 +318,6 @@ def own_settings(addresses: dict[str, str]) -> Object:
 MIRRORS = {"copy": 100, "never": 0, "slow": 100}
 
 
-@pytest.mark.thorough
 async def test_mirrors_timeouts_and_websockets_equal_traefiks(tmp_path: Path) -> None:
     skip_without_namespaces()
     apps = {"app": App(), "copy": App(), "never": App(), "slow": App(delay_s=10)}
