@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import http
 import json
 import os
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.apiserver import api_reader
+from tests.support.resident_podwire import ResidentPodwire, can_share_process
 from tests.support.warm_podwire import WarmPodwire
 
 if TYPE_CHECKING:
@@ -23,7 +25,10 @@ if TYPE_CHECKING:
 COMMAND_TIMEOUT_S = 120.0
 # The maximum pause before a condition is polled again, as a multiple of the time that it takes.
 MAX_RESTS = 4.0
+POLL_S = 0.05
 WARM_PODWIRE = WarmPodwire()
+RESIDENT_PODWIRE = ResidentPodwire(WARM_PODWIRE)
+atexit.register(RESIDENT_PODWIRE.close)
 
 
 @dataclass(frozen=True)
@@ -37,9 +42,14 @@ class Done:
 
 
 class Podwire:
-    """The command line with a separate home directory."""
+    """The command line with a separate home directory.
 
-    def __init__(self, home: Path, name: str) -> None:
+    ``builtin_kubectl`` is for tests that only need objects and commands in pods: the built-in
+    kubectl takes a fraction of the stock one's CPU time.
+    """
+
+    def __init__(self, home: Path, name: str, *, builtin_kubectl: bool = False) -> None:
+        self.builtin_kubectl = builtin_kubectl
         self.dns = False
         self.home = home
         self.name = name
@@ -89,9 +99,12 @@ class Podwire:
         imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
         if imports_others or not self.is_warm:
             return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
-        ended = WARM_PODWIRE.run(
-            words, self.env, stdin, COMMAND_TIMEOUT_S, import_path=self.import_path
-        )
+        if can_share_process([verb, *argv], stdin) and not self.import_path:
+            ended = RESIDENT_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S)
+        else:
+            ended = WARM_PODWIRE.run(
+                words, self.env, stdin, COMMAND_TIMEOUT_S, import_path=self.import_path
+            )
         return self._checked(Done(["podwire", *words], *ended), check=check)
 
     def node(self, node: str, *argv: str, check: bool = True) -> Done:
@@ -99,6 +112,8 @@ class Podwire:
         return self.podwire("exec", node, "--", *argv, check=check)
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
+        if self.builtin_kubectl:
+            return self.podwire("kubectl", "--builtin", *argv, check=check, stdin=stdin)
         return self.run(["kubectl", *argv], check=check, stdin=stdin)
 
     def local_path(self, path: str) -> str:
@@ -122,12 +137,12 @@ class Podwire:
 
 
 def wait_for(
-    what: str, condition: Callable[[], object], within_s: float = 60.0, every_s: float = 0.05
+    what: str, condition: Callable[[], object], within_s: float = 60.0, every_s: float = POLL_S
 ) -> Any:
     """Return the condition's first true value; fail with ``what`` after the deadline.
 
     The awaited work needs CPU time too, so a slow condition is polled for only half of the time at
-    first, decreasing to a fifth.
+    first, decreasing to a fifth.  A quick one counts as ``POLL_S``: the cluster also works for it.
     """
     first = began = time.monotonic()
     deadline = first + within_s
@@ -136,7 +151,8 @@ def wait_for(
         if now > deadline:
             pytest.fail(f"not within {within_s} s: {what}")
         rests = min(1 + now - first, MAX_RESTS)
-        time.sleep(max(every_s, rests * (now - began)))
+        took_s = max(now - began, min(every_s, POLL_S))
+        time.sleep(max(every_s, rests * took_s))
         began = time.monotonic()
     return value
 

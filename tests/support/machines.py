@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import pytest
 
 from tests.support.harness import COMMAND_TIMEOUT_S, WARM_PODWIRE, Done, Podwire
+from tests.support.resident_podwire import ResidentPodwire, can_share_process
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -113,6 +114,7 @@ class Host(Podwire):
         boot = self._hosts.count_boot()
         init = ["bash", "-ec", INIT, "init", self.hostname, str(self.disk), str(self.home)]
         self._init, self._pid = _hold([*ISOLATE, f"--monotonic={boot * CLOCK_STEP_S}", *init])
+        self._resident = ResidentPodwire(WARM_PODWIRE, beside=self._pid)
         self._port = f"port{boot}"
         # The address stays the same, so that the neighbors' ARP entries stay valid.
         mac = f"02:00:00:00:00:{self._number:02x}"
@@ -133,6 +135,7 @@ class Host(Podwire):
         """Cut the power: all processes die, and other hosts are not notified."""
         if self._init is not None:
             _ip(self._hosts.pid, f"link delete {self._port}")
+            self._resident.close()
             self._init.communicate()
             self._init = None
 
@@ -173,7 +176,10 @@ class Host(Podwire):
         if is_benchmark or imports_others:
             return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
         assert self._init is not None, f"{self.hostname} is not running"
-        ended = WARM_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S, beside=self._pid)
+        if can_share_process(words, stdin):
+            ended = self._resident.run(words, self.env, stdin, COMMAND_TIMEOUT_S)
+        else:
+            ended = WARM_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S, beside=self._pid)
         return self._checked(Done(["podwire", *words], *ended), check=check)
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> Done:

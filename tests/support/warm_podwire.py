@@ -290,6 +290,7 @@ if __name__ == "__main__":
     from podwire.emulator.base.cpython.memory import use_large_pages
     from podwire.emulator.cluster.components import preload
     from podwire.emulator.cluster.spec import cluster_file as spec
+    from tests.support.resident_podwire import run_commands
 
     # What each cluster would compute again.
     shapes()
@@ -299,4 +300,4 @@ if __name__ == "__main__":
     gc.freeze()  # forks would copy what the collector looks at
     use_large_pages()
     gc.enable()
-    serve(socket.socket(fileno=int(sys.argv[1])), main)
+    serve(socket.socket(fileno=int(sys.argv[1])), lambda: run_commands(main))
