@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 
 @pytest.fixture
 def cluster(home: Path) -> Iterator[Podwire]:
-    podwire = Podwire(home, "changing")
+    podwire = Podwire(home, "changing", builtin_kubectl=True)
     podwire.podwire("up", "--nodes", "1", "--detach")
     podwire.env["KUBECONFIG"] = str(home / "changing" / "kubeconfig")
     try:
@@ -74,7 +74,7 @@ def test_node_joins_takes_the_pods_and_stays(cluster: Podwire) -> None:
 @pytest.mark.thorough("flannel", "weave")
 @pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
 def test_removed_nodes_disappear_from_the_other_nodes(home: Path, network: str) -> None:
-    podwire = Podwire(home, f"remove-{network}")
+    podwire = Podwire(home, f"remove-{network}", builtin_kubectl=True)
     podwire.podwire("up", "--nodes=3", f"--network={network}", "--detach", "--with-parent")
     try:
         _, running, crashed = podwire.status()["nodes"]

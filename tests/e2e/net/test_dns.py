@@ -73,7 +73,7 @@ def outside() -> Iterator[int]:
 
 @pytest.fixture(scope="module")
 def cluster(home: Path, outside: int) -> Iterator[Podwire]:
-    podwire = Podwire(home, "dns")
+    podwire = Podwire(home, "dns", builtin_kubectl=True)
     podwire.dns = True
     file = f"network: calico\nnodes: 2\nexternalDNS: {HERE}:{outside}\n"
     podwire.podwire("up", "-", "--detach", stdin=file)

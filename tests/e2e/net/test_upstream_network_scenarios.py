@@ -51,7 +51,7 @@ def pod(name: str, app: str, *args: str, placed: str = "") -> str:
 @pytest.fixture(scope="module")
 def cluster(home: Path) -> Iterator[Podwire]:
     """Two nodes; a pod on each, ``client`` to ask others and ``host`` in its node's network."""
-    podwire = Podwire(home, "scenarios")
+    podwire = Podwire(home, "scenarios", builtin_kubectl=True)
     podwire.dns = True
     podwire.podwire("up", "--nodes", "2", "--detach")
     podwire.env["KUBECONFIG"] = str(home / "scenarios" / "kubeconfig")

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.e2e
 @pytest.fixture
 def podwire(home: Path) -> Iterator[Podwire]:
     """A cluster of three nodes."""
-    podwire = Podwire(home, f"gossip{os.getpid()}")
+    podwire = Podwire(home, f"gossip{os.getpid()}", builtin_kubectl=True)
     podwire.podwire("up", "--network", "gossip", "--nodes", "3", "--detach")
     try:
         podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()

@@ -48,7 +48,7 @@ POLICY = {
 def podwire(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podwire]:
     """A cluster whose nodes have joined one after another, with five pods."""
     home: Path = tmp_path_factory.mktemp("weave")
-    podwire = Podwire(home, f"weave{os.getpid()}")
+    podwire = Podwire(home, f"weave{os.getpid()}", builtin_kubectl=True)
     (home / "cluster.yaml").write_text(CLUSTER)
     podwire.podwire("up", str(home / "cluster.yaml"), "--detach")
     try:

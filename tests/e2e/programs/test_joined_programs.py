@@ -115,7 +115,7 @@ one_user = pytest.mark.parametrize("cluster", [None], ids=["own"], indirect=True
 
 
 def address(cluster: UserPodwire, kind: str, name: str) -> str:
-    found = json.loads(cluster.kubectl("get", kind, name, "-o", "json").out)
+    found = cluster.get(kind, name)
     return str(found["status"]["podIP"] if kind == "pod" else found["spec"]["clusterIP"])
 
 

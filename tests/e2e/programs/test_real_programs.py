@@ -74,10 +74,9 @@ class Images:
 
     def said(self, name: str) -> str:
         """Wait for a pod to terminate, and return its output."""
-        phase = ("get", "pod", name, "-o", "jsonpath={.status.phase}")
         wait_for(
             f"the end of {name}",
-            lambda: self.podwire.kubectl(*phase).out in ("Succeeded", "Failed"),
+            lambda: self.podwire.get("pod", name)["status"]["phase"] in ("Succeeded", "Failed"),
             within_s=60,
         )
         return self.podwire.kubectl("logs", name).out

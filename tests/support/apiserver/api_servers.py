@@ -285,6 +285,7 @@ class RunningApiServer:
             "PATH": os.environ["PATH"],
             "KUBECONFIG": str(self.folder / "config"),
             "GOGC": os.environ["GOGC"],
+            "GOMAXPROCS": os.environ["GOMAXPROCS"],
         }
         return await asyncio.create_subprocess_exec(
             self.kubectl_path,

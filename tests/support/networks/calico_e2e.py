@@ -93,7 +93,7 @@ class Calico(Podwire):
     """A Calico cluster of one test file."""
 
     def __init__(self, home: Path, name: str) -> None:
-        super().__init__(home, name)
+        super().__init__(home, name, builtin_kubectl=True)
         self._shells: dict[tuple[str, str], PodShell] = {}
 
     def up(self, *argv: str, text: str | None = None) -> None:
