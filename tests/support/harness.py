@@ -95,11 +95,14 @@ class Podwire:
     def podwire(self, verb: str, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         """Run a subcommand on this cluster, which has no DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
-        words = [verb, "--name", self.name, *without, *argv]
+        return self.subcommand(verb, "--name", self.name, *without, *argv, check=check, stdin=stdin)
+
+    def subcommand(self, *words: str, check: bool = True, stdin: str | None = None) -> Done:
+        """Run ``podwire`` with exactly these arguments."""
         imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
         if imports_others or not self.is_warm:
             return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
-        if can_share_process([verb, *argv], stdin) and not self.import_path:
+        if can_share_process(words, stdin) and not self.import_path:
             ended = RESIDENT_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S)
         else:
             ended = WARM_PODWIRE.run(

@@ -35,6 +35,8 @@ from tests.support.resident_podwire import ResidentPodwire, can_share_process
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from tests.support.warm_podwire import Running
+
 # The bridge's subnet.  Its first address is the router of the hosts behind NAT.
 SUBNET: Final = "192.168.77"
 BEHIND_NAT: Final = "192.168.78"
@@ -167,10 +169,18 @@ class Host(Podwire):
         """Start a command in the background; it exits with the host at the latest."""
         return subprocess.Popen(self.command(argv), env=self.env, text=True, **options)
 
+    def start(self, words: Sequence[str], log: Path) -> Running:
+        """Start a subcommand in the background, as the only child of the returned process."""
+        with log.open("wb") as output, open(os.devnull, "rb") as nothing:
+            streams = nothing.fileno(), output.fileno(), output.fileno()
+            return WARM_PODWIRE.start(words, self.env, *streams, beside=self._pid)
+
     def podwire(self, verb: str, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         """Run a subcommand.  ``up`` starts no cluster DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
-        words = [verb, *without, *argv]
+        return self.subcommand(verb, *without, *argv, check=check, stdin=stdin)
+
+    def subcommand(self, *words: str, check: bool = True, stdin: str | None = None) -> Done:
         is_benchmark = "PYTEST_CURRENT_TEST" not in os.environ
         imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
         if is_benchmark or imports_others:

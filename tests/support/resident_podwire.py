@@ -32,6 +32,8 @@ _EXIT_S: Final = 60.0
 def can_share_process(words: Sequence[str], stdin: str | None) -> bool:
     """Return whether a command leaves no thread, child or buffered input in its process."""
     match words:
+        case [subcommand, "--name", _, *arguments]:
+            return can_share_process([subcommand, *arguments], stdin)
         case ["status" | "kubeconfig" | "calicoctl", *_]:
             return stdin is None
         case ["exec", target, "--", *_]:

@@ -161,6 +161,9 @@ class Running:
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
 
+    def is_running(self) -> bool:
+        return self._code is None and not select.select([self._connection], [], [], 0)[0]
+
     def wait(self, timeout_s: float) -> int:
         """Return the exit code once the process has exited; until then it can have files open."""
         if self._code is None:

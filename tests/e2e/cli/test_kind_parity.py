@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
@@ -80,9 +79,9 @@ def kind(home: Path) -> Iterator[Podwire]:
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
         pytest.skip("kubectl is not installed")
     podwire.env["KUBECONFIG"] = str(home / "config")
-    command, name = [sys.executable, "-m", "podwire", "kind"], podwire.name
+    name = podwire.name
     try:
-        podwire.run([*command, "create", "cluster", "-n", name, "--config", "-"], stdin=CONFIG)
+        podwire.subcommand("kind", "create", "cluster", "-n", name, "--config", "-", stdin=CONFIG)
         clients = "".join(
             CLIENT.replace("NAME", pod).replace("NODE", f"{name}-{role}")
             for pod, role in (("near", "worker"), ("far", "control-plane"))
@@ -91,7 +90,7 @@ def kind(home: Path) -> Iterator[Podwire]:
         podwire.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")
         yield podwire
     finally:
-        podwire.run([*command, "delete", "cluster", "-n", name])
+        podwire.subcommand("kind", "delete", "cluster", "-n", name)
 
 
 def test_a_service_account_has_no_rights(kind: Podwire) -> None:

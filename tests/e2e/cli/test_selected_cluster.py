@@ -15,7 +15,7 @@ from tests.support.harness import Podwire
 
 pytestmark = pytest.mark.e2e
 OTHER = f"sel{os.getpid()}"
-SELECT = f'eval "$(podwire env --name {OTHER})"'
+SELECT = 'eval "$ENV_OF_OTHER"'
 
 
 @pytest.fixture(scope="module")
@@ -27,6 +27,7 @@ def shell(home):
     try:
         for each in clusters:
             each.podwire("up", "--nodes", "1", "--no-dns", "--detach", "--with-parent", "--fresh")
+        runner.env["ENV_OF_OTHER"] = clusters[1].podwire("env").out
         yield lambda *lines: runner.run(["sh", "-ec", "\n".join(lines)])
     finally:
         for each in clusters:

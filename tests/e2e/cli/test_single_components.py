@@ -330,7 +330,7 @@ def test_a_cluster_name_in_use_in_another_home_is_rejected_with_a_hint(
 ) -> None:
     other = Podwire(home / "two", lonely.podwire.name)
     for argv in (alone(other), ("node", "--name", "node-1", *alone(other)[1:])):
-        done = other.run([sys.executable, "-m", "podwire.emulator.cli.main", *argv], check=False)
+        done = other.subcommand(*argv, check=False)
         assert done.code == 2
         assert "is in use by another cluster, perhaps one with the same name in" in done.err
         assert "choose another name with --cluster" in done.err
@@ -346,8 +346,7 @@ def test_a_second_control_plane_does_not_take_the_socket_of_the_first(
     lonely: Terminals,
 ) -> None:
     podwire = lonely.podwire
-    argv = [sys.executable, "-m", "podwire.emulator.cli.main", *alone(podwire)]
-    done = podwire.run(argv, check=False)
+    done = podwire.subcommand(*alone(podwire), check=False)
     assert done.code == 2
     assert (
         "another process is listening on this socket; is this component already running?"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
@@ -65,7 +64,7 @@ def test_a_rejected_object_ends_the_cluster(home: Path, options: tuple[str, ...]
     podwire = Podwire(home, f"rejected{os.getpid()}")
     twins = as_list(*(service(name, None, {"port": 80}, clusterIP="10.96.0.7") for name in "ab"))
     words = ("up", "--name", podwire.name, "--nodes", "1", "--no-dns", "--from", "-", *options)
-    done = podwire.run([sys.executable, "-m", "podwire", *words], stdin=twins, check=False)
+    done = podwire.subcommand(*words, stdin=twins, check=False)
     assert done.code == 2
     assert "already allocated" in done.err
     assert not (home / podwire.name).exists()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -39,8 +38,7 @@ def test_node_joins_takes_the_pods_and_stays(cluster: Podwire) -> None:
     assert (refused.code, "'late' is already" in refused.err) == (2, True)
     assert names(cluster) == ["node-0", "late"]
 
-    words = ("podwire", "nodes", "remove", "--name", cluster.name, "node-0")
-    said = cluster.run([sys.executable, "-m", *words]).out
+    said = cluster.subcommand("nodes", "remove", "--name", cluster.name, "node-0").out
     assert said.startswith("evicting pod default/web-")
     assert said.endswith("node-0 left\n")
     (pod,) = wait_for(

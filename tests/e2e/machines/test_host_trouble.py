@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from tests.support.machines import Host
 
-PODWIRE = (sys.executable, "-m", "podwire")
 WITH_CLOCK = """
 import runpy, time
 real = time.time
@@ -69,10 +68,10 @@ def suspended(host: Host) -> Iterator[None]:
 
 def errors_of(host: Host, *commands: str) -> list[str]:
     """Run subcommands concurrently; each must exit with 1."""
-    started = [host.spawn([*PODWIRE, *each.split()], stderr=subprocess.PIPE) for each in commands]
-    errors = [each.communicate(timeout=30)[1] for each in started]
-    assert [each.returncode for each in started] == [1] * len(started), errors
-    return errors
+    with ThreadPoolExecutor(len(commands)) as pool:
+        results = [*pool.map(lambda each: host.podwire(*each.split(), check=False), commands)]
+    assert [each.code for each in results] == [1] * len(commands), results
+    return [each.err for each in results]
 
 
 def addresses(host: Host) -> dict[str, str]:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from tests.support.harness import Done
     from tests.support.machines import Host
+    from tests.support.warm_podwire import Running
 
 TOKEN = "0123456789abcdef0123456789abcdef"
 PODWIRE = (sys.executable, "-m", "podwire")
@@ -57,16 +58,20 @@ runpy.run_module("podwire", run_name="__main__")
 """
 
 
+def terminate_child(pid: int) -> None:
+    """Send SIGTERM to a command on a host, whose parent has only entered the namespaces."""
+    os.kill(int(Path(f"/proc/{pid}/task/{pid}/children").read_text()), signal.SIGTERM)
+
+
 class Foreground(NamedTuple):
     """A command that runs until it is stopped, and the file with its output."""
 
-    process: subprocess.Popen[str]
+    process: Running
     output: Path
 
     def terminate(self) -> int:
-        """Send SIGTERM to the command, which is the child of nsenter; return its exit code."""
-        pid = self.process.pid
-        os.kill(int(Path(f"/proc/{pid}/task/{pid}/children").read_text()), signal.SIGTERM)
+        """Send SIGTERM to the command, and return its exit code."""
+        terminate_child(self.process.pid)
         return self.process.wait(30)  # the grace period of a pod
 
 
@@ -79,6 +84,7 @@ class Cluster:
         self._started: list[Foreground] = []
         for host in (self.a, self.b, self.c):
             host.env |= {"PODWIRE_TOKEN": TOKEN, "PODWIRE_HEALTH": "/dev/shm/health"}
+            host.builtin_kubectl = True
         # The member starts first, as pods may.
         self.member = self.join()
         wait_for("b waits", lambda: "waiting for the first" in self.member.output.read_text())
@@ -88,20 +94,19 @@ class Cluster:
 
     def up(self) -> Foreground:
         options = ("--nodes", "1", "--no-dns", "--open", "--images", "source=local")
-        return self.start(self.a, *PODWIRE, "up", "--listen", "0.0.0.0", *options)
+        return self.start(self.a, "up", "--listen", "0.0.0.0", *options)
 
     def join(self) -> Foreground:
-        return self.start(self.b, *PODWIRE, "machines", "join", self.a.ip, "--nodes", "1")
+        return self.start(self.b, "machines", "join", self.a.ip, "--nodes", "1")
 
     def start(self, host: Host, *argv: str) -> Foreground:
         path = self._directory / f"output-{len(self._started)}"
-        with path.open("w") as output:
-            self._started.append(Foreground(host.spawn(argv, stdout=output, stderr=output), path))
+        self._started.append(Foreground(host.start(argv, path), path))
         return self._started[-1]
 
     def until_healthy(self, host: Host, command: Foreground) -> None:
         def is_healthy() -> bool:
-            assert command.process.poll() is None, command.output.read_text()
+            assert command.process.is_running(), command.output.read_text()
             return host.run([sys.executable, "-m", "podwire.healthcheck"], check=False).code == 0
 
         wait_for(f"{host.hostname} is healthy", is_healthy, within_s=120)
@@ -114,7 +119,7 @@ class Cluster:
 
     def reap(self) -> None:
         for command in self._started:
-            command.process.wait()
+            command.process.wait(60)
 
 
 @pytest.fixture(scope="module")
@@ -183,13 +188,14 @@ def test_a_rejected_machine_changes_nothing(cluster: Cluster) -> None:
 
 def test_a_laptop_joins_through_a_forwarded_port_and_leaves(cluster: Cluster) -> None:
     a, c = cluster.a, cluster.c
-    forwarder = cluster.start(c, sys.executable, "-c", FORWARDER, a.ip)
+    forwarder = c.spawn([sys.executable, "-c", FORWARDER, a.ip])
     c.podwire("machines", "join", "127.0.0.1", "--nodes", "0", "--detach")
     assert c.node("node-1", "hostname").out == "node-1\n"
     assert len(c.get("nodes")["items"]) == 2
     assert "is down on this machine" in c.podwire("down").out
     assert list(nodes(a)) == ["a", "b"]
-    forwarder.terminate()
+    terminate_child(forwarder.pid)
+    forwarder.wait()
 
 
 @pytest.mark.parametrize("keep_disk", [True, False])
@@ -224,7 +230,7 @@ def test_sigterm_stops_a_member_and_start_resumes_it(cluster: Cluster) -> None:
 
 def test_a_removed_machine_stops_and_cannot_resume(cluster: Cluster) -> None:
     a, c = cluster.a, cluster.c
-    member = cluster.start(c, *PODWIRE, "machines", "join", a.ip, "--nodes", "0")
+    member = cluster.start(c, "machines", "join", a.ip, "--nodes", "0")
     cluster.until_healthy(c, member)
     a.podwire("machines", "remove", "c")
     assert member.process.wait(60) == 2
