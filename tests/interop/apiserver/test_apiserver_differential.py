@@ -18,6 +18,7 @@ from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differe
 from tests.support.apiserver.api_servers import SERVICE_RANGES, api_server
 from tests.support.apiserver.network_objects import NAME, OBJECTS
 from tests.support.apiserver.real_apiserver import START_S, Client, real_api_server, why_missing
+from tests.support.effort import examples
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(why_missing()), reason=why_missing())]
 
-EXAMPLES = 40
+EXAMPLES = examples(40)
 # By kind: the specs of edge cases, as YAML.  Endpoints and EndpointSlices have no spec.
 EDGE_CASES = {
     "Service": [

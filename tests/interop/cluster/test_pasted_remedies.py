@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.testing.report.builder import sections
 from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene
+from tests.support.effort import examples
 from tests.support.pasting import CONTROLS, FRAGMENTS, SHELL_SYNTAX, paste
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ words = st.lists(
 
 
 @given(cluster=words.filter(bool), node=words, arguments=st.lists(words, min_size=1, max_size=4))
-@settings(max_examples=100)
+@settings(max_examples=examples(100))
 def test_bash_reads_the_arguments_of_a_command(
     cluster: str, node: str, arguments: list[str]
 ) -> None:

@@ -18,6 +18,7 @@ import pytest
 
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.core.pb import rpc_pb2 as pb
+from tests.support.effort import examples
 from tests.support.etcd.etcd_requests import Generator, has_tied, normal, strip
 from tests.support.etcd.etcd_servers import NO_REAL_ETCD, memory_etcd, real_etcd, real_etcd_binary
 
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
 
-OPERATIONS = int(os.environ.get("PODWIRE_DIFF_OPS", "2000"))
+OPERATIONS = int(os.environ.get("PODWIRE_DIFF_OPS") or examples(2000))
 DEADLINE_S = 60.0
 # Watchers that live at the same time, and how many operations pass between two of them.
 MAX_WATCHERS = 25

@@ -18,6 +18,7 @@ from podwire.etcd.core import grpc
 from podwire.etcd.core.http2 import connection as h2
 from podwire.etcd.core.http2.frames import PREFACE
 from podwire.etcd.core.pb import rpc_pb2 as pb
+from tests.support.effort import examples
 from tests.support.etcd.etcd_servers import memory_etcd
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.etcd.server import EtcdServer
 
-SESSIONS = int(os.environ.get("PODWIRE_FUZZ_SESSIONS", "250"))
+SESSIONS = int(os.environ.get("PODWIRE_FUZZ_SESSIONS") or examples(250))
 AT_A_TIME = 10
 DEADLINE_S = 60.0
 # How long a connection that is left open by both sides is looked at.

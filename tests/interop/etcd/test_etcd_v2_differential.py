@@ -16,6 +16,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
+from tests.support.effort import examples
 from tests.support.etcd.etcd_servers import NO_REAL_ETCD, memory_etcd, real_etcd, real_etcd_binary
 from tests.support.etcd.etcd_v2_answers import normal
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
 
-REQUESTS = int(os.environ.get("PODWIRE_V2_OPS", "800"))
+REQUESTS = int(os.environ.get("PODWIRE_V2_OPS") or examples(800))
 KEYS = ("/a", "/b", "/d/a", "/d/b", "/d/e/f", "/_h", "/d/_h/x", "/d", "/d/e", "", "/a/b", "/q")
 VALUES = ("", "x", "yy", 'é<&>"\\\n\u2028', "7")
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}

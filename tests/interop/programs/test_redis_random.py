@@ -16,6 +16,7 @@ from podwire.emulator.userland.redis.core.commands import (
     sorted_sets,
     strings,
 )
+from tests.support.effort import examples
 from tests.support.programs.redis_replies import (
     NO_REDIS,
     SERVER,
@@ -73,7 +74,7 @@ def test_random_commands_get_the_same_replies(seed: int) -> None:
     own = OwnServer()
     with real_server(SERVER) as port:
         real = RealServer(port)
-        for number in range(3000):
+        for number in range(examples(3000)):
             if number % 200 == 0:
                 real.restart()
                 own.restart()
