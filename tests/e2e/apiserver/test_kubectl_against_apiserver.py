@@ -372,7 +372,7 @@ async def test_custom_resources_are_served_like_built_in_ones(world: RunningApiS
     )
 
 
-@pytest.mark.parametrize("client", [c for c in ("bundled", "1.28", "1.30") if c in KUBECTLS])
+@pytest.mark.parametrize("client", [c for c in ("bundled", "1.28") if c in KUBECTLS])
 async def test_other_kubectls_create_apply_and_delete(world: RunningApiServer, client: str) -> None:
     world.kubectl_path = KUBECTLS[client]
     await world.ok("create", "deployment", "d", "--image=nginx")

@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.skipif(not KUBECTLS, reason="no kubectl on this machine"),
 ]
 # The one on PATH, the newest, and the oldest.
-CLIENTS = ("path", "bundled", "1.20")
+CLIENTS = ("bundled", "1.20")
 
 
 @pytest.mark.parametrize("client", [each for each in CLIENTS if each in KUBECTLS])

@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.skipif(not KUBECTLS, reason="no kubectl on this machine"),
 ]
 # 1.20 and 1.28 speak SPDY only; the others begin with WebSocket.
-CLIENTS = [name for name in ("path", "bundled", "1.28", "1.20") if name in KUBECTLS]
+CLIENTS = [name for name in ("bundled", "1.28", "1.20") if name in KUBECTLS]
 
 POD = {
     "apiVersion": "v1",

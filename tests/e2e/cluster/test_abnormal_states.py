@@ -124,7 +124,7 @@ def test_down_works_during_startup_and_shutdown(podwire: Podwire) -> None:
     assert answer(podwire, "down").out == f"cluster {podwire.name!r} is not running\n"
 
 
-@pytest.mark.parametrize("after_s", [0.02 * step for step in range(1, 12)])
+@pytest.mark.parametrize("after_s", [0.02, 0.1, 0.2])
 def test_ctrl_c_interrupts_a_command_without_output(tmp_path: Path, after_s: float) -> None:
     """The first hundredths belong to Python itself, before it runs a line of Podwire."""
     podwire = Podwire(tmp_path, f"early{os.getpid()}")

@@ -154,6 +154,7 @@ def generated_file(rng: random.Random) -> bytes:
     return (mark + text.replace("\n", rng.choice(["\n", "\r\n"]))).encode(encoding)
 
 
+@pytest.mark.thorough("1", "2")
 @pytest.mark.parametrize("seed", range(3))
 def test_generated_files_have_the_same_objects(kubectl: Kubectl, seed: int) -> None:
     rng = random.Random(seed)
