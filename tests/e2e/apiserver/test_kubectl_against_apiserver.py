@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.apiserver.api_servers import KUBECTLS, api_server
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -37,19 +38,6 @@ spec:
         ports: [{containerPort: 80}]
         env: [{name: A, value: b}, {name: C, value: d}]
 """
-
-
-def service(name: str, node_port: int) -> str:
-    spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": node_port}]}
-    return json.dumps(
-        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
-    )
-
-
-def pod(name: str, **spec: Any) -> str:
-    spec = {"containers": [{"name": "c", "image": "nginx"}], **spec}
-    meta = {"name": name, "labels": {"app": name}}
-    return json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
 
 
 @pytest.fixture
@@ -160,7 +148,7 @@ async def test_lists_select_sort_and_shape_output(world: RunningApiServer) -> No
     for name in ("b", "a"):
         await world.ok("create", "-f", "-", stdin=pod(name))
     await world.ok("create", "ns", "other")
-    await world.ok("create", "-n", "other", "-f", "-", stdin=pod("z"))
+    await world.ok("create", "-n", "other", "-f", "-", stdin=json.dumps(pod("z")))
 
     async def names(*args: str) -> list[str]:
         return (await world.ok("get", "pods", "-o", "name", *args)).split()
@@ -182,7 +170,7 @@ async def test_lists_select_sort_and_shape_output(world: RunningApiServer) -> No
 
 
 async def test_watch_prints_changes_as_they_come(world: RunningApiServer) -> None:
-    await world.ok("create", "-f", "-", stdin=pod("a"))
+    await world.ok("create", "-f", "-", stdin=json.dumps(pod("a")))
     process = await world.spawn("get", "pods", "-w")
     assert process.stdout is not None
     lines = process.stdout
@@ -199,7 +187,7 @@ async def test_watch_prints_changes_as_they_come(world: RunningApiServer) -> Non
 
 
 async def test_delete_waits_for_a_graceful_pod(world: RunningApiServer) -> None:
-    await world.ok("create", "-f", "-", stdin=pod("a", nodeName="node-0"))
+    await world.ok("create", "-f", "-", stdin=json.dumps(pod("a", nodeName="node-0")))
     process = await world.spawn("delete", "pod", "a")
 
     async def terminating() -> None:
@@ -246,8 +234,10 @@ async def test_invalid_manifests_get_the_upstream_error_messages(world: RunningA
     assert await create(DEPLOYMENT, "-n", "nosuch") == (
         'Error from server (NotFound): error when creating "STDIN": namespaces "nosuch" not found\n'
     )
-    assert "a lowercase RFC 1123 subdomain must consist of lower case" in await create(pod("A_b"))
-    assert await create(pod("a", restartPolicy="Maybe")) == (
+    assert "a lowercase RFC 1123 subdomain must consist of lower case" in await create(
+        json.dumps(pod("A_b"))
+    )
+    assert await create(json.dumps(pod("a", restartPolicy="Maybe"))) == (
         'The Pod "a" is invalid: spec.restartPolicy: Unsupported value: "Maybe": '
         'supported values: "Always", "OnFailure", "Never"\n'
     )
@@ -265,19 +255,22 @@ async def test_invalid_manifests_get_the_upstream_error_messages(world: RunningA
 
 
 async def test_node_ports_and_cluster_addresses_are_guarded(world: RunningApiServer) -> None:
-    await world.ok("create", "-f", "-", stdin=service("s1", 31000))
+    def exposed(name: str, port: int) -> str:
+        return json.dumps(service(name, type="NodePort", node_port=port))
+
+    await world.ok("create", "-f", "-", stdin=exposed("s1", 31000))
     port = "spec.ports[0].nodePort: Invalid value: "
-    assert await world.fails("create", "-f", "-", stdin=service("s2", 31000)) == (
+    assert await world.fails("create", "-f", "-", stdin=exposed("s2", 31000)) == (
         f'The Service "s2" is invalid: {port}31000: provided port is already allocated\n'
     )
-    assert await world.fails("create", "-f", "-", stdin=service("s3", 80)) == (
+    assert await world.fails("create", "-f", "-", stdin=exposed("s3", 80)) == (
         f'The Service "s3" is invalid: {port}80: provided port is not in the valid range. '
         "The range of valid ports is 30000-32767\n"
     )
     await world.ok("delete", "svc", "s1")
-    await world.ok("create", "-f", "-", stdin=service("s2", 31000))
+    await world.ok("create", "-f", "-", stdin=exposed("s2", 31000))
     await world.ok("patch", "svc", "s2", "-p", '{"spec":{"type":"ClusterIP"}}')
-    await world.ok("create", "-f", "-", stdin=service("s4", 31000))
+    await world.ok("create", "-f", "-", stdin=exposed("s4", 31000))
     taken = await world.fails("create", "service", "clusterip", "x", "--clusterip=10.96.0.1",
                               "--tcp=80")  # fmt: skip
     assert "failed to allocate IP 10.96.0.1: provided IP is already allocated" in taken

@@ -14,6 +14,7 @@ import pytest
 import podwire
 from podwire.emulator.kube.client.announcements import announcing_node
 from podwire.emulator.net.addr import format_mac, parse_ip
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -25,17 +26,7 @@ FIRST, SECOND, THIRD = sorted(
     key=lambda name: hashlib.sha256(f"{name}#{ADDRESS}".encode()).digest(),
 )
 CLUSTER = "{network: NETWORK, clients: 1, loadBalancerMode: l2, timings: {notReadyAfter: 4s}}"
-POD = {
-    "apiVersion": "v1",
-    "kind": "Pod",
-    "metadata": {"name": "web", "labels": {"app": "web"}},
-    "spec": {"nodeName": THIRD, "containers": [{"name": "web", "image": "traefik/whoami"}]},
-}
-
-
-def service(**spec: Any) -> dict[str, Any]:
-    spec |= {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
+POD = pod("web", THIRD, image="traefik/whoami")
 
 
 async def until(condition: Callable[[], Awaitable[bool]]) -> None:
@@ -70,7 +61,7 @@ async def scenario(cluster: podwire.Cluster, time: str) -> None:
 
         await until(is_cached)
 
-    await cluster.apply([POD, service()])
+    await cluster.apply([POD, service(type="LoadBalancer")])
     await until_owned_by(FIRST)
     await cluster.wait("service/web", "served")
     assert "Hostname: web" in await client("curl", "-s", ADDRESS)
@@ -83,7 +74,7 @@ async def scenario(cluster: podwire.Cluster, time: str) -> None:
         await until_owned_by(SECOND)
         assert "Hostname: web" in await client("curl", "-s", ADDRESS)
 
-    await cluster.apply(service(externalTrafficPolicy="Local"))
+    await cluster.apply(service(type="LoadBalancer", externalTrafficPolicy="Local"))
     await until_owned_by(THIRD)
     await until_cached(THIRD)
     await cluster.wait("service/web", "served")

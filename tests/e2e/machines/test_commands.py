@@ -10,10 +10,11 @@ import json
 import re
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
+from tests.support.builders import pod, service
 from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 
@@ -34,12 +35,6 @@ class Cluster(NamedTuple):
     c: Host
 
 
-def pod(name: str, node: str) -> dict[str, Any]:
-    spec = {"nodeName": node, "containers": [{"name": "web", "image": "nginx"}]}
-    metadata = {"name": name, "labels": {"app": name}}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-
-
 @pytest.fixture(scope="module")
 def machines() -> Iterator[Cluster]:
     with Hosts() as hosts:
@@ -50,10 +45,7 @@ def machines() -> Iterator[Cluster]:
         a.podwire("up", "--detach", "--nodes", "1", "--listen", a.ip)
         b.podwire("machines", "join", a.ip, "--nodes", "2", "--detach")
         c.podwire("machines", "join", a.ip, "--nodes", "0", "--detach")
-        ports = [{"port": 80}]
-        spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": ports}
-        service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
-        items = [pod("client", "node-0"), pod("web", "node-1"), service]
+        items = [pod("client", "node-0"), pod("web", "node-1"), service(type="LoadBalancer")]
         objects = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
         c.kubectl("create", "--validate=false", "-f", "-", stdin=objects)
         c.kubectl("wait", "--for=condition=Ready", "--timeout=60s", "pod/client", "pod/web")

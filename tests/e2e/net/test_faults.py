@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.support.builders import pod
 from tests.support.harness import Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -26,6 +27,12 @@ pytestmark = pytest.mark.e2e
 # Then the pod is evicted after its own toleration.
 NOT_READY_S = 10
 EVICTED_AFTER_S = 1
+TOLERATION = {
+    "key": "node.kubernetes.io/unreachable",
+    "operator": "Exists",
+    "effect": "NoExecute",
+    "tolerationSeconds": EVICTED_AFTER_S,
+}
 CLUSTER = f"""
 network: calico
 nodes: 3
@@ -39,31 +46,13 @@ def cluster(home: Path) -> Iterator[Podwire]:
     podwire.podwire("up", "-", "--detach", "--with-parent", stdin=CLUSTER)
     try:
         podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
-        podwire.kubectl("apply", "-f", "-", stdin=json.dumps(pod("far", "node-2")))
+        far = pod("far", "node-2", tolerations=[TOLERATION])
+        podwire.kubectl("apply", "-f", "-", stdin=json.dumps(far))
         podwire.kubectl("wait", "--for=condition=Ready", "pod/far", "--timeout=60s")
         podwire.podwire("cut", "node-2")
         yield podwire
     finally:
         podwire.podwire("down")
-
-
-def pod(name: str, node: str) -> dict[str, Any]:
-    toleration = {
-        "key": "node.kubernetes.io/unreachable",
-        "operator": "Exists",
-        "effect": "NoExecute",
-        "tolerationSeconds": EVICTED_AFTER_S,
-    }
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name},
-        "spec": {
-            "nodeName": node,
-            "containers": [{"name": "web", "image": "nginx"}],
-            "tolerations": [toleration],
-        },
-    }
 
 
 def node(cluster: Podwire, name: str) -> dict[str, Any]:

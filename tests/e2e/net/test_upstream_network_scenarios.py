@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
 import pytest
+import yaml
 
+from tests.support.builders import pod
 from tests.support.harness import Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -21,16 +23,6 @@ pytestmark = pytest.mark.e2e
 AGNHOST = "registry.k8s.io/e2e-test-images/agnhost:2.47"
 CLIENT_PORT = 31090
 NODES = ("node-0", "node-1")
-POD = """
-apiVersion: v1
-kind: Pod
-metadata: {{name: {name}, labels: {{app: {app}}}}}
-spec:
-  terminationGracePeriodSeconds: 0
-  {placed}
-  containers: [{{name: agnhost, image: "{image}", args: {args}}}]
----
-"""
 SERVICE = """
 apiVersion: v1
 kind: Service
@@ -44,8 +36,10 @@ HTTP_AND_UDP = (
 )
 
 
-def pod(name: str, app: str, *args: str, placed: str = "") -> str:
-    return POD.format(name=name, app=app, image=AGNHOST, args=json.dumps(args), placed=placed)
+def agnhost(name: str, app: str, *args: str, node: str = "") -> str:
+    """Return a pod as a YAML document."""
+    manifest = pod(name, node, app=app, image=AGNHOST, args=args, terminationGracePeriodSeconds=0)
+    return f"{yaml.safe_dump(manifest)}---\n"
 
 
 @pytest.fixture(scope="module")
@@ -57,15 +51,14 @@ def cluster(home: Path) -> Iterator[Podwire]:
     podwire.env["KUBECONFIG"] = str(home / "scenarios" / "kubeconfig")
     try:
         servers = (
-            pod(f"netserver-{at}", "netserver", "netexec", "--http-port=8083",
-                placed=f"nodeName: {node}")
+            agnhost(f"netserver-{at}", "netserver", "netexec", "--http-port=8083", node=node)
             for at, node in enumerate(NODES)
-        )  # fmt: skip
+        )
         manifests = (
             *servers,
-            pod("client", "client", "netexec", placed="nodeName: node-0"),
-            pod("account", "account", "inclusterclient", "--poll-interval=1"),
-            pod("nettest", "nettest", "nettest", "--peers=1"),
+            agnhost("client", "client", "netexec", node="node-0"),
+            agnhost("account", "account", "inclusterclient", "--poll-interval=1"),
+            agnhost("nettest", "nettest", "nettest", "--peers=1"),
             SERVICE.format(name="nettest", type="ClusterIP", ports="[{port: 8080}]"),
             SERVICE.format(name="netserver", type="NodePort", ports=HTTP_AND_UDP),
             SERVICE.format(
@@ -107,7 +100,7 @@ def test_a_service_serves_a_basic_endpoint_from_pods(cluster: Podwire) -> None:
     address = cluster.get("service", "endpoint")["spec"]["clusterIP"]
 
     def add(name: str) -> None:
-        manifest = pod(name, "endpoint", "netexec", "--http-port=80")
+        manifest = agnhost(name, "endpoint", "netexec", "--http-port=80")
         cluster.kubectl("apply", "-f", "-", stdin=manifest)
 
     def remove(name: str) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.support.builders import pod, service
 from tests.support.cluster.joined_programs import UserPodwire, skip_without_namespaces, users
 from tests.support.harness import wait_for
 
@@ -28,7 +29,7 @@ DENY_ALL = """
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: closed}
-spec: {podSelector: {matchLabels: {run: api}}, policyTypes: [Ingress]}
+spec: {podSelector: {matchLabels: {app: api}}, policyTypes: [Ingress]}
 """
 GET = ("curl", "-sS", "--max-time", "5", "-o", "/dev/null", "-w", "%{http_code}")
 # A cut path drops packets silently.
@@ -43,16 +44,8 @@ def server(cluster: UserPodwire) -> list[str]:
 def objects() -> list[dict[str, object]]:
     """nginx, and pods that do nothing; two have Services."""
     images = {"web": "nginx", "client": PAUSE, "api": PAUSE, "other": PAUSE}
-    made: list[dict[str, object]] = []
-    for name, image in images.items():
-        pod: dict[str, object] = {"containers": [{"name": "main", "image": image}]}
-        metadata = {"name": name, "labels": {"run": name}}
-        made.append({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod})
-    for name, port in (("web", 80), ("api", PORT)):
-        service = {"selector": {"run": name}, "ports": [{"port": 80, "targetPort": port}]}
-        head = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}}
-        made.append({**head, "spec": service})
-    return made
+    pods = [pod(name, image=image) for name, image in images.items()]
+    return [*pods, service("web"), service("api", target_port=PORT)]
 
 
 @pytest.fixture(

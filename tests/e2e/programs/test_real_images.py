@@ -21,6 +21,7 @@ import pytest
 
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.runner import MAX_PROCESSES
+from tests.support import builders
 from tests.support.cluster.joined_programs import UserPodwire, skip_without_namespaces, users
 from tests.support.harness import wait_for
 from tests.support.programs.docker_registry import serve_any_registry
@@ -61,15 +62,13 @@ def fish() -> Made:
 
 def pod(name: str, image_name: str, *command: str, **more: Any) -> dict[str, Any]:
     """A pod with one container; ``more`` goes to the pod's spec or, if known there, to it."""
-    inner = {"name": "main", "image": image_name}
-    if command:
-        inner["command"] = [*command]  # type: ignore[assignment]
     fields = ("env", "volumeMounts", "readinessProbe", "livenessProbe", "stdin", "securityContext",
               "resources")  # fmt: skip
-    inner |= {key: more.pop(key) for key in fields if key in more}
-    spec = {"containers": [inner], "terminationGracePeriodSeconds": 5, **more}
-    metadata = {"name": name, "labels": {"run": name}}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    container = {key: more.pop(key) for key in fields if key in more}
+    more.setdefault("terminationGracePeriodSeconds", 5)
+    return builders.pod(
+        name, image=image_name, command=command, container=container, labels={"run": name}, **more
+    )
 
 
 def objects(cluster: str) -> list[dict[str, Any]]:

@@ -21,6 +21,7 @@ from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer
 from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -50,10 +51,6 @@ async def http(world: RunningApiServer) -> AsyncIterator[aiohttp.ClientSession]:
         headers={"Authorization": f"Bearer {TOKEN}"},
     ) as session:
         yield session
-
-
-def pod(name: str) -> dict[str, Any]:
-    return {"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
 
 
 async def test_objects_are_json_below_registry_and_survive_a_restart(

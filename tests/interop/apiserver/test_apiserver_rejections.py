@@ -11,6 +11,7 @@ import pytest
 from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.emulator.base.rng import seeded_rng
 from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -41,11 +42,6 @@ async def ask(
 ) -> tuple[int, Any]:
     async with session.request(method, path, json=body, **more) as answer:
         return answer.status, json.loads(await answer.read())
-
-
-def pod(volumes: list[dict[str, Any]]) -> dict[str, Any]:
-    container = {"name": "c", "image": "nginx"}
-    return {"metadata": {"name": "p"}, "spec": {"containers": [container], "volumes": volumes}}
 
 
 @pytest.mark.parametrize(
@@ -81,7 +77,9 @@ def pod(volumes: list[dict[str, Any]]) -> dict[str, Any]:
 async def test_volume_paths_stay_inside_their_volume(
     session: aiohttp.ClientSession, source: dict[str, Any], field: str, message: str
 ) -> None:
-    code, said = await ask(session, "POST", f"{CORE}/pods", pod([{"name": "v", **source}]))
+    code, said = await ask(
+        session, "POST", f"{CORE}/pods", pod("p", volumes=[{"name": "v", **source}])
+    )
     assert code == 422, said
     causes = {cause["field"]: cause["message"] for cause in said["details"]["causes"]}
     assert message in causes[f"spec.volumes[0].{field}"]
@@ -105,8 +103,7 @@ async def test_a_secret_that_is_not_base64_is_rejected(session: aiohttp.ClientSe
 async def test_an_absurd_quantity_is_handled_quickly(
     session: aiohttp.ClientSession, amount: str
 ) -> None:
-    body = pod([])
-    body["spec"]["containers"][0]["resources"] = {"requests": {"cpu": amount}}
+    body = pod("p", cpu=amount)
     timeout = aiohttp.ClientTimeout(total=5)
     code, said = await ask(session, "POST", f"{CORE}/pods", body, timeout=timeout)
     assert code in (201, 400, 422), said

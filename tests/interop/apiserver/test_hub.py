@@ -25,6 +25,7 @@ from podwire.emulator.kube.client.resource import CONFIGMAPS, LEASES, PODS
 from podwire.emulator.kube.client.rest import RestClient
 from tests.support.apiserver.api_servers import TOKEN, MemoryStore, RunningApiServer, api_server
 from tests.support.apiserver.hubs import api_hub, node_client
+from tests.support.builders import pod
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -68,12 +69,6 @@ def config_map(name: str, data: str = "", **labels: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": data}}
 
 
-def pod(name: str, node: str) -> dict[str, Any]:
-    spec = {"nodeName": node, "containers": [{"name": "a", "image": "nginx"}]}
-    metadata = {"name": name, "namespace": "default"}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-
-
 async def test_responses_equal_those_of_the_server(machine: Machine) -> None:
     await machine.node.create(CONFIGMAPS, config_map("one", tier="a"))
     await machine.direct.create(CONFIGMAPS, config_map("two", tier="b"))
@@ -113,9 +108,9 @@ async def test_a_list_has_every_acknowledged_write(machine: Machine) -> None:
 )
 async def test_a_watch_has_the_events_of_the_server(machine: Machine, selector: str) -> None:
     direct, path = machine.direct, f"/api/v1/pods?{selector}"
-    await direct.create(PODS, pod("before", "a"))
+    await direct.create(PODS, pod("before", "a", namespace="default"))
     revision = json.loads((await machine.node.raw("GET", path)).body)["metadata"]["resourceVersion"]
-    await direct.create(PODS, pod("one", "a"))
+    await direct.create(PODS, pod("one", "a", namespace="default"))
     for tier in "aba":
         await direct.patch(PODS, "default", "one", {"metadata": {"labels": {"tier": tier}}})
     running = {"status": {"phase": "Running"}}
@@ -138,7 +133,7 @@ async def test_a_watch_from_before_the_copy_is_gone(machine: Machine) -> None:
 
 async def test_a_node_reads_only_what_it_may(machine: Machine) -> None:
     for name in "ab":
-        await machine.direct.create(PODS, pod(name, name))
+        await machine.direct.create(PODS, pod(name, name, namespace="default"))
     await machine.node.list(PODS)  # the hub now has all pods
     async with node_client(machine.hub, token_of("a"), tls=False) as a:
         own = await a.list(PODS, field_selector="spec.nodeName=a")
@@ -237,7 +232,7 @@ async def test_a_watch_expires_when_the_server_has_lost_events(
             with pytest.raises(ApiError) as raised:
                 await anext(batches)
         assert raised.value.is_expired
-        await node.create(PODS, pod("one", "a"))
+        await node.create(PODS, pod("one", "a", namespace="default"))
         assert len((await node.list(PODS, field_selector=own)).items) == 1
 
 

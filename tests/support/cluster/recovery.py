@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.fault_kinds import KINDS
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -48,14 +49,11 @@ CASES: Final = tuple(
 )
 
 
-def _pod(name: str) -> dict[str, Any]:
-    spec = {"containers": [{"name": "web", "image": "nginx"}], "terminationGracePeriodSeconds": 1}
-    return {"metadata": {"name": name, "labels": {"app": name}}, "spec": spec}
-
-
 async def prepare(cluster: Cluster) -> None:
     """Create the workload that disruptions target."""
-    spec = {"selector": {"matchLabels": {"app": "bystander"}}, "template": _pod("bystander")}
+    bystander = pod("bystander", terminationGracePeriodSeconds=1)
+    template = {key: bystander[key] for key in ("metadata", "spec")}
+    spec = {"selector": {"matchLabels": {"app": "bystander"}}, "template": template}
     metadata = {"name": "bystander"}
     await cluster.apply(
         {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
@@ -76,15 +74,12 @@ async def measure(cluster: Cluster, case: Case, lasts_s: float) -> Recovery:
     """Inject a fault for ``lasts_s``, then start a pod and reach it from another node."""
     loop = asyncio.get_running_loop()
     name = f"{case.kind}-{case.target}-{lasts_s:.0f}".replace("_", "-").replace("/", "-")
-    pod = {"apiVersion": "v1", "kind": "Pod", **_pod(name)}
-    pod["spec"]["nodeName"] = VICTIM
-    spec = {"selector": {"app": name}, "ports": [{"port": 80}]}
-    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
+    manifests = [pod(name, VICTIM, terminationGracePeriodSeconds=1), service(name)]
 
     await _suffer(cluster, case, lasts_s)
     healed_at = loop.time()
     async with asyncio.timeout(DEADLINE_S):
-        _, stored = await cluster.apply([pod, service])
+        _, stored = await cluster.apply(manifests)
         await cluster.wait(f"pod/{name}", timeout=DEADLINE_S)
         pod_s = loop.time() - healed_at
         request = ("curl", "-sf", "--max-time", "0.5", stored["spec"]["clusterIP"])

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.support import builders
 from tests.support.harness import Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -50,14 +51,10 @@ def cluster_file(nodes: str, **network: object) -> str:
 
 def pod(name: str, node: str, image: str = "nginx", **more: Any) -> dict[str, Any]:
     """Return a pod on a node, with ``labels`` and ``annotations``; all but nginx only sleep."""
-    container: dict[str, Any] = {"name": "c", "image": image}
-    if image != "nginx":
-        container["command"] = ["sleep", "3600"]
-    spec: dict[str, Any] = {"containers": [container], "terminationGracePeriodSeconds": 0}
-    if node:
-        spec["nodeName"] = node
-    metadata = {"name": name, **more}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    command = () if image == "nginx" else builders.SLEEP
+    return builders.pod(
+        name, node, image=image, command=command, terminationGracePeriodSeconds=0, **more
+    )
 
 
 def crd(kind: str, name: str, spec: dict[str, Any], **metadata: Any) -> dict[str, Any]:
