@@ -376,6 +376,18 @@ def traced(cluster: Podwire, *arguments: str) -> Any:
     return json.loads(cluster.podwire("trace", "client", *arguments, "-o", "json", check=False).out)
 
 
+async def test_a_change_is_an_event_and_a_mark_on_the_timeline(page: Page, cluster: Podwire):
+    cluster.kubectl("annotate", "service", "web", f"note={HOSTILE}")
+    try:
+        event = "document.querySelector('.happenings [data-level=change]')"
+        await page.until(event)
+        assert HOSTILE in await page.evaluate(f"{event}.textContent")
+        await page.until("document.querySelector('.track path.change')")
+        assert not await page.evaluate("document.querySelector('.happenings img')")
+    finally:
+        cluster.kubectl("annotate", "service", "web", "note-")
+
+
 # -- last, as it stops the server -----------------------------------------------------------------
 
 
@@ -395,15 +407,3 @@ async def test_a_lost_connection_is_shown(page: Page, ui: Ui) -> None:
     # The browser itself logs each failed connection.
     assert all("net::ERR_" in error or "WebSocket" in error for error in page.errors)
     page.errors.clear()
-
-
-async def test_a_change_is_an_event_and_a_mark_on_the_timeline(page: Page, cluster: Podwire):
-    cluster.kubectl("annotate", "service", "web", f"note={HOSTILE}")
-    try:
-        event = "document.querySelector('.happenings [data-level=change]')"
-        await page.until(event)
-        assert HOSTILE in await page.evaluate(f"{event}.textContent")
-        await page.until("document.querySelector('.track path.change')")
-        assert not await page.evaluate("document.querySelector('.happenings img')")
-    finally:
-        cluster.kubectl("annotate", "service", "web", "note-")
