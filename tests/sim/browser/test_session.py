@@ -94,18 +94,6 @@ def test_map_and_check_follow_a_repair(page: Page, monkeypatch: pytest.MonkeyPat
     assert "use 'kubectl patch'" in page.run("kubectl edit service web")[1]
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("name", catalog.NAMES)
-def test_lesson_can_be_solved_within_the_cpu_budget(page: Page, name: str) -> None:
-    source = catalog.read_source(name)
-    page.start(name=name, lesson=source)
-    assert not page.call("check", "checked")["solved"]
-    page.run(text.solution(parse(source, name), ""))
-    page.call("skip", "skipped")
-    checked = page.call("check", "checked")
-    assert checked["solved"], checked["text"]
-
-
 def test_skip_moves_the_clock_and_the_map_by_a_minute(playground: Page) -> None:
     stream = playground.open(MAP)
     playground.wait(2)

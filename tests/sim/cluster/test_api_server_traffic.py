@@ -26,6 +26,8 @@ LAYOUTS = {
 }
 NETWORKS = ("flannel", "calico", "weave", "gossip")
 CASES = [case for case in itertools.product(LAYOUTS, NETWORKS) if case != ("ipv6", "weave")]
+# Each layout and each network once.
+CI_CASES = {("flat", "weave"), ("ipv6", "gossip"), ("racks", "calico"), ("on-a-node", "flannel")}
 ECHO = """
 apiVersion: v1
 kind: Pod
@@ -78,7 +80,7 @@ def test_a_policy_must_admit_the_api_server(network: str) -> None:
     podwire.run(main, time="virtual", seed=1)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(*("-".join(case) for case in CASES if case not in CI_CASES))
 @pytest.mark.parametrize(("layout", "network"), CASES)
 def test_pods_are_reached_in_each_layout(network: str, layout: str, tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"

@@ -203,7 +203,6 @@ class Storm:
         return sorted(file.name for file in files)
 
 
-@pytest.mark.thorough
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4, 4 + examples(4)))
 def test_controllers_keep_their_invariants_under_random_faults(seed: int, tmp_path: Path) -> None:

@@ -166,7 +166,7 @@ def test_the_lesson_file_knows_every_trick() -> None:
     assert tuple(trick.name for trick in tricks.TRICKS) == TRICK_NAMES
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(*(name for name in catalog.NAMES if name != "overlay"))
 @pytest.mark.parametrize("name", catalog.NAMES)
 def test_a_built_in_lesson_resists_the_tricks(name: str) -> None:
     lesson, reports = parse(catalog.read_source(name), name), list[tuple[str, ...]]()

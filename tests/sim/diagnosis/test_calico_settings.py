@@ -7,8 +7,6 @@ import json
 import shlex
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
 import podwire
 from podwire.emulator.net.addr import join_host_port
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, set_scene, sh
@@ -130,7 +128,6 @@ def test_routes_through_a_third_node(tmp_path: Path) -> None:
     run(tmp_path, check, nodes=3, ipFamily="ipv6")
 
 
-@pytest.mark.thorough
 def test_racks(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         harmless = {"action": "Reject", "matchOperator": "In", "cidr": "203.0.113.0/24"}

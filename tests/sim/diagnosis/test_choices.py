@@ -39,7 +39,6 @@ async def address(cluster: Cluster, name: str) -> str:
     return str((await cluster.get(f"pod/{name}"))["status"]["podIP"])
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, racks=2, network="calico")
 async def test_a_fault_on_one_of_several_paths(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

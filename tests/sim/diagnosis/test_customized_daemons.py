@@ -77,7 +77,6 @@ async def test_a_route_reflector(podwire_cluster: Cluster) -> None:
     await check(cluster, "true", "node-2's bird is stopped", "client", url)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, clients=1, dns=False)
 async def test_one_node_that_answers_arp(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -279,7 +279,6 @@ async def test_links_and_machines(podwire_cluster: Cluster) -> None:
     assert all(map(lost.count, ("node-0", "flannel.1"))), ("tunnel-deleted", lost)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", network="calico", dns=False)
 async def test_blocked_ipip_and_a_missing_pod_route_with_calico(podwire_cluster: Cluster) -> None:
     rule = "iptables -t raw -I PREROUTING -p 4 -j DROP"

@@ -93,7 +93,6 @@ async def test_misspelled_external_and_wrongly_qualified_names(podwire_cluster: 
     assert (await kinds(cluster)).count("external-name") == 2
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_wrong_dns_policy_server_and_search_settings_of_a_pod(
     podwire_cluster: Cluster,
@@ -224,7 +223,6 @@ async def test_a_wrong_answer_is_found_even_if_a_server_responds_there(
     await paste_remedy(cluster, entry)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_remedies_restore_the_objects_of_dns_and_the_settings_of_a_pod(
     podwire_cluster: Cluster,

@@ -118,7 +118,6 @@ async def test_a_trace_fails_if_another_server_has_the_name_of_a_service(
         assert entry in trace.cause
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_changes_of_a_customized_corefile(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -155,7 +154,6 @@ async def test_changes_of_a_customized_corefile(podwire_cluster: Cluster) -> Non
     await repair(cluster, "searcher", WEB, "corp.example:53", "*.corp.example will not resolve")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_imported_files_and_the_settings_of_a_workload(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -204,7 +202,6 @@ async def test_imported_files_and_the_settings_of_a_workload(podwire_cluster: Cl
     assert '"2"' in trace.remedy
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_lookups_over_tcp(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

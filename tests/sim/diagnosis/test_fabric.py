@@ -112,7 +112,6 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
     run(tmp_path, check, racks=2)
 
 
-@pytest.mark.thorough
 def test_static_routes(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster, is_routable=False)
@@ -171,7 +170,6 @@ def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
     run(tmp_path, check, racks=2, network=network)
 
 
-@pytest.mark.thorough
 def test_the_peers_of_a_rack(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster)

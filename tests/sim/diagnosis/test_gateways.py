@@ -106,7 +106,6 @@ async def test_faults_of_attachment(podwire_cluster: Cluster) -> None:
     await fails(cluster, "matches the listeners' *.test; the route has shop.example")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_faults_of_backends(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

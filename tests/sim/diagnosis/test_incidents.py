@@ -32,7 +32,6 @@ async def healthy(cluster: Cluster, source: str, target: str) -> None:
     assert await cluster.diagnose() == []
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual")
 async def test_incidents(podwire_cluster: Cluster) -> None:
     cluster, admin = podwire_cluster, {"capabilities": {"add": ["NET_ADMIN"]}}

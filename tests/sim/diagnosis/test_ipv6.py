@@ -131,7 +131,6 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
         assert (await cluster.trace("client", "both:80", ip_version=6)).delivered, traced.remedy
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual", network="calico")
 async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -157,7 +156,6 @@ async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> N
     assert await cluster.diagnose() == []
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
 async def test_remedies_keep_a_tunnel_within_its_mtu(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -180,7 +178,6 @@ async def test_remedies_keep_a_tunnel_within_its_mtu(podwire_cluster: Cluster) -
     assert not any("mtu 1430" in each.remedy or "IPv4" in each.cause for each in found)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
 async def test_findings_name_their_family(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -202,7 +199,6 @@ async def test_findings_name_their_family(podwire_cluster: Cluster) -> None:
     assert "IPv" not in causes[0]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
 async def test_services_whose_endpoints_have_one_family(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -228,7 +224,6 @@ async def test_services_whose_endpoints_have_one_family(podwire_cluster: Cluster
     assert [each.cause for each in await cluster.diagnose()] == [traced.cause]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=1, time="virtual", ip_family="ipv6", dns=False)
 async def test_a_readiness_probe_of_the_wrong_ip_family(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -245,7 +240,6 @@ async def test_a_readiness_probe_of_the_wrong_ip_family(podwire_cluster: Cluster
         assert "[::]:80" in found.remedy
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(nodes=1, time="virtual", dns=False)
 async def test_a_cluster_without_ipv6_rejects_it(podwire_cluster: Cluster) -> None:
     for target, message in (

@@ -227,7 +227,7 @@ def test_the_journal_of_a_cluster() -> None:
     simulate(scenario)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("flannel", "weave", "gossip")
 @pytest.mark.parametrize("network", ["flannel", "calico", "weave", "gossip"])
 def test_a_cluster_without_users_has_no_entries(network: str) -> None:
     async def scenario(_: object) -> None:

@@ -73,7 +73,6 @@ async def test_the_remedy_restores_a_changed_field(podwire_cluster: Cluster) -> 
         assert (await cluster.trace("client", target)).delivered, trace.remedy
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_a_policy_remedy_admits_only_the_flow(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -112,7 +111,6 @@ async def test_a_policy_remedy_admits_only_the_flow(podwire_cluster: Cluster) ->
         assert [each.kind for each in await cluster.diagnose()] == ["policy-port"]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -130,7 +128,6 @@ async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster)
     assert not (await cluster.trace("other", "w2:80")).delivered
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_dns_stays_closed_to_a_pod_that_a_policy_excludes(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -149,7 +146,6 @@ async def test_dns_stays_closed_to_a_pod_that_a_policy_excludes(podwire_cluster:
     assert not await connects(cluster, "other")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_a_name_in_a_url_means_what_it_means_to_a_client(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -163,7 +159,6 @@ async def test_a_name_in_a_url_means_what_it_means_to_a_client(podwire_cluster: 
     assert note in (await cluster.trace("client", "w1:80")).text
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_a_lookup_over_tcp_has_the_cause_of_diagnose(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -190,7 +185,6 @@ def job(name: str) -> Object:
     return {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_unusual_but_valid_states_are_at_most_notes(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -228,7 +222,6 @@ async def test_unusual_but_valid_states_are_at_most_notes(podwire_cluster: Clust
     assert [each.kind for each in await cluster.diagnose()] == ["scaled-to-zero"]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
 async def test_pods_without_a_usable_server(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -245,7 +238,6 @@ async def test_pods_without_a_usable_server(podwire_cluster: Cluster) -> None:
     assert "unknown=stand-in" in remedies["db"]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_failing_probe_is_an_effect_of_its_cause(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -87,7 +87,6 @@ async def test_a_trace_follows_a_request_through_proxies(podwire_cluster: Cluste
     assert await works(cluster, "http://edge/")
 
 
-@pytest.mark.thorough
 async def test_a_black_hole_behind_a_proxy_fails_large_requests(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -130,7 +129,6 @@ async def test_a_flapping_pod_is_the_cause_until_it_stops(podwire_cluster: Clust
     assert await cluster.diagnose(notes=True) == []
 
 
-@pytest.mark.thorough
 async def test_a_proxy_that_fails_only_sometimes_or_has_given_up(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -154,7 +152,6 @@ async def test_a_proxy_that_fails_only_sometimes_or_has_given_up(podwire_cluster
     assert "only-client" in (await trace(cluster, "http://front/all")).cause
 
 
-@pytest.mark.thorough
 async def test_earlier_probes_and_injected_faults_do_not_flap(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -171,7 +168,6 @@ async def test_earlier_probes_and_injected_faults_do_not_flap(podwire_cluster: C
     assert "while faults were injected" in (await cluster.diagnose(notes=True))[0].cause
 
 
-@pytest.mark.thorough
 async def test_diagnose_follows_the_lost_flows_of_real_clients(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -187,7 +183,7 @@ async def test_diagnose_follows_the_lost_flows_of_real_clients(podwire_cluster: 
     assert await cluster.diagnose() == []
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("ip route *", "ip link *")
 @pytest.mark.parametrize(
     ("harm", "repair"),
     [
@@ -218,7 +214,6 @@ async def test_the_remedy_ends_a_loop(podwire_cluster: Cluster, harm: str, repai
     assert (repaired.delivered, repaired.cause) == (True, "")
 
 
-@pytest.mark.thorough
 async def test_dropped_calls_show_what_a_pod_depends_on(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -240,7 +235,6 @@ async def test_dropped_calls_show_what_a_pod_depends_on(podwire_cluster: Cluster
     assert (note.kind, note.is_note, note.subject.name) == ("stale-address", True, "api")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="flannel")
 async def test_the_routes_that_a_loop_loses_are_its_effects(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -254,7 +248,6 @@ async def test_the_routes_that_a_loop_loses_are_its_effects(podwire_cluster: Clu
     assert await cluster.diagnose() == []
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="gossip")
 async def test_a_route_that_a_loop_has_removed_is_blamed_on_it(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

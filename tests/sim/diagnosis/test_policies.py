@@ -119,7 +119,6 @@ async def test_isolating_and_mismatched_policies_with_calico(podwire_cluster: Cl
     await expect(cluster, [own], "Calico NetworkPolicy api-only", "role == 'api'", "app=client")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_the_closest_rule_is_named(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -157,7 +156,6 @@ async def test_the_closest_rule_is_named(podwire_cluster: Cluster) -> None:
     )
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(file=Path(__file__).with_name("flannel-policies.yaml"), time="virtual")
 async def test_only_ineffective_policies_are_findings(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

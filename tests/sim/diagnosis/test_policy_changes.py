@@ -79,7 +79,7 @@ async def test_a_lost_label_and_a_deleted_policy(podwire_cluster: Cluster) -> No
     assert "may be intended" in (await cluster.trace("stranger", "web:80")).remedy
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("calico")
 @pytest.mark.parametrize(
     "network",
     [
@@ -114,7 +114,6 @@ async def test_namespaces_templates_and_edits(podwire_cluster: Cluster, network:
     await repair(cluster, fault, "Deployment api", client="deployment/api", wait_s=ROLLOUT_S)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_calicos_and_cluster_wide_policies(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -163,7 +162,6 @@ async def test_calicos_and_cluster_wide_policies(podwire_cluster: Cluster) -> No
     await repair(cluster, "kubectl delete adminnetworkpolicy admin", "admin was deleted")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_a_rule_for_all_external_addresses_is_no_finding(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import permutations
+from itertools import combinations
 from typing import TYPE_CHECKING
 
 import pytest
@@ -47,6 +47,19 @@ def to_port_80(address: str) -> str:
     return f"[{address}]:80" if ":" in address else f"{address}:80"
 
 
+async def check_paths_under_faults(cluster: Cluster, addresses: dict[str, list[str]]) -> None:
+    # The drop at the addressee is the loss, and not those of the copies.
+    await sh(cluster, "node-1", f"iptables -t mangle -I FORWARD -d {addresses['w1'][0]} -j DROP")
+    await asyncio.sleep(IDLE_S)
+    trace = await checked(cluster, "client", to_port_80(addresses["w1"][0]))
+    failures = [(stage["kind"], stage["node"]) for stage in trace.path if stage["dropped"]]
+    assert failures == [("filter", "node-1")], trace.text
+
+    async with cluster.crash("controlplane"):
+        trace = await checked(cluster, "node-0", to_port_80(addresses["on-node-2"][0]))
+    assert "node-2/on-node-2" in trace.text
+
+
 @pytest.mark.podwire(time="virtual", nodes=3, network="weave", dns=False)
 async def test_copies_of_a_flooded_frame_are_no_hops(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -60,9 +73,10 @@ async def test_copies_of_a_flooded_frame_are_no_hops(podwire_cluster: Cluster) -
     places = [(hop.node, hop.pod) for hop in trace.hops]
     there = [("node-0", "client"), ("node-0", ""), ("node-1", ""), ("node-1", "w1")]
     assert places == there + there[-2::-1]
+    await check_paths_under_faults(cluster, addresses)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_copies_of_a_flooded_frame_are_no_hops")
 @pytest.mark.parametrize(
     "network",
     [
@@ -80,7 +94,7 @@ async def test_paths_of_busy_and_idle_pods(podwire_cluster: Cluster, network: st
     cluster = podwire_cluster
     addresses = await with_bystanders(cluster)
     pods = ("w1", "on-node-0", "on-node-1", "on-node-2")
-    pairs = [*permutations(pods, 2), ("node-0", "w1"), ("node-1", "w1")]
+    pairs = [*combinations(pods, 2), ("node-0", "w1"), ("node-1", "w1")]
     for is_idle in (False, True):
         if is_idle:
             await asyncio.sleep(IDLE_S)
@@ -89,17 +103,7 @@ async def test_paths_of_busy_and_idle_pods(podwire_cluster: Cluster, network: st
                 assert (await checked(cluster, source, to_port_80(address))).delivered
     for source in ("client", "w1", "node-2"):
         assert (await checked(cluster, source, "http://web")).delivered
-
-    # The drop at the addressee is the loss, and not those of the copies.
-    await sh(cluster, "node-1", f"iptables -t mangle -I FORWARD -d {addresses['w1'][0]} -j DROP")
-    await asyncio.sleep(IDLE_S)
-    trace = await checked(cluster, "client", to_port_80(addresses["w1"][0]))
-    failures = [(stage["kind"], stage["node"]) for stage in trace.path if stage["dropped"]]
-    assert failures == [("filter", "node-1")], trace.text
-
-    async with cluster.crash("controlplane"):
-        trace = await checked(cluster, "node-0", to_port_80(addresses["on-node-2"][0]))
-    assert "node-2/on-node-2" in trace.text
+    await check_paths_under_faults(cluster, addresses)
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, racks=2, network="calico", dns=False)

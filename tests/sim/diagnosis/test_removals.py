@@ -105,7 +105,6 @@ async def test_the_remedy_restores_what_was_built(
         assert await sh(cluster, machine, STATE) == before, trace.text
 
 
-@pytest.mark.thorough
 def test_a_changed_route_in_a_chain_of_static_routers(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster, is_routable=False)
@@ -127,7 +126,6 @@ def test_a_changed_route_in_a_chain_of_static_routers(tmp_path: Path) -> None:
     run(tmp_path, check, routers=routers, links=links)
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", dns=False, nodes=2, network="calico")
 async def test_files_and_daemons_have_an_undo(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -94,7 +94,6 @@ async def test_an_odd_endpoint_and_an_older_ingress(podwire_cluster: Cluster) ->
     assert list(await cluster.diagnose()) == []
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_changes_that_misroute_a_request(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
@@ -119,7 +118,6 @@ async def test_changes_that_misroute_a_request(podwire_cluster: Cluster) -> None
     assert [finding.kind for finding in await cluster.diagnose()] == ["address-captured"]
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_a_redirect_to_a_working_page_is_only_a_note(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

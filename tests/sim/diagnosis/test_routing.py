@@ -212,7 +212,6 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
     await only_finding(cluster, "no Secret kube-system/gone")
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", network="gossip")
 async def test_a_blocked_gossip_port(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.thorough,
     pytest.mark.podwire(time="virtual", nodes=2, network="calico"),
 ]
 GROUP = "policy.networking.k8s.io"
@@ -134,6 +133,7 @@ async def test_calicos_own_tiers(podwire_cluster: Cluster) -> None:
     await traced(cluster, is_open=True)
 
 
+@pytest.mark.thorough("v1alpha2")
 @pytest.mark.parametrize("version", ["v1alpha2", "v1"])
 async def test_an_installed_definition_replaces_the_built_in_one(
     podwire_cluster: Cluster, version: str

@@ -69,7 +69,6 @@ async def test_a_target_port_that_no_policy_admits(podwire_cluster: Cluster) -> 
     assert (await cluster.trace("client", "web:80")).delivered
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_a_corrected_target_port_is_kept(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -67,7 +67,6 @@ FAULTS = (
 )
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", dns=False, nodes=2)
 async def test_rules_and_addresses(podwire_cluster: Cluster) -> None:
     await check(podwire_cluster, FAULTS)

@@ -41,7 +41,6 @@ async def pod_ip(cluster: Cluster, name: str) -> str:
     return str((await evidence_of(cluster)).get("Pod", name, "default")["status"]["podIP"])
 
 
-@pytest.mark.thorough
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_each_fault_of_flannel_is_a_mismatch_with_a_repair(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster

@@ -389,13 +389,14 @@ async def _serve_etcd() -> None:
     await run_etcd(config, RoleEnv(loop_clock(loop, EPOCH_S), random.Random(1)))
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("50")
 @pytest.mark.slow
-def test_random_faults_on_fifty_nodes_leak_nothing() -> None:
+@pytest.mark.parametrize("size", [12, 50])
+def test_random_faults_leak_nothing(size: int) -> None:
     async def main(world: World) -> None:
         server = world.host("etcd", "10.0.0.1")
         server.spawn(_serve_etcd(), name="etcd")
-        storm, rng = Storm(world, 50), world.rng("killer")
+        storm, rng = Storm(world, size), world.rng("killer")
         hosts = {
             node.name: world.host(node.name, f"10.0.1.{number + 1}")
             for number, node in enumerate(storm.nodes)
@@ -403,7 +404,7 @@ def test_random_faults_on_fifty_nodes_leak_nothing() -> None:
         report, ops = await world.host("admin", "10.0.0.2").spawn(
             _storm(storm, hosts, server, rng), name="admin"
         )
-        assert ops > 400
+        assert ops > 8 * size
         assert report.double_owners == ()
         assert report.problems == 0, report
         assert report.missing_handles == ()

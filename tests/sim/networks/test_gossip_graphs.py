@@ -36,7 +36,6 @@ def test_a_line_delivers_over_three_relays_and_shortens_its_paths_as_a_ring() ->
     assert_passes(5, flows, shape("line", 5), Change(Kind.HEAL, links=both_ways([(0, 4)])))
 
 
-@pytest.mark.thorough
 def test_a_ring_survives_the_death_and_the_return_of_a_relay() -> None:
     changes = Change(Kind.DEATH, (1,)), Change(Kind.RESTART, (1,)), Change(Kind.RESTART, (0,))
     assert_passes(5, [Flow(0, 2), Flow(1, 3)], shape("ring", 5), *changes)
@@ -50,12 +49,10 @@ def test_a_line_through_racks_delivers() -> None:
     assert_passes(4, [Flow(0, 3), Flow(2, 0)], shape("line", 4), racks=3)
 
 
-@pytest.mark.thorough
 def test_a_lossy_link_is_avoided() -> None:
     assert_passes(3, [Flow(0, 1)], Change(Kind.LOSS, links=both_ways([(0, 1)]), value=0.3))
 
 
-@pytest.mark.thorough
 def test_a_link_that_drops_only_the_tunnel_is_avoided() -> None:
     assert_passes(3, [Flow(0, 1)], Change(Kind.DROP_TUNNEL, links=((0, 1),)))
 

@@ -61,7 +61,7 @@ def test_the_gossip_of_a_start_is_linear_in_the_number_of_nodes(sent: Counter[st
     assert sent["IPallocation"] == NODES + 5 * (NODES - 1)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("2")
 @pytest.mark.parametrize("racks", [0, 2])
 def test_the_collector_rejoins_after_a_crash_without_the_barrier(racks: int) -> None:
     async def main() -> None:
@@ -79,7 +79,6 @@ def test_the_collector_rejoins_after_a_crash_without_the_barrier(racks: int) -> 
     podwire.run(main, time="virtual", seed=2)
 
 
-@pytest.mark.thorough
 def test_nodes_that_join_in_order_get_the_same_addresses_in_every_run(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     network = "{type: weave, joining: inOrder, seed: 25}"

@@ -44,7 +44,6 @@ spec: {{selector: {{app: {name}}}, ports: [{{port: {PARTS[name][1]}}}]}}
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", seed=7, nodes=1)
 async def test_more_workers_increase_throughput_until_rng_is_saturated(

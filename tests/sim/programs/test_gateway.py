@@ -232,7 +232,6 @@ async def test_other_controllers_and_definitions_are_left_alone(podwire_cluster:
         await client.create(ROUTES, route("bad", rule("a", filters=[filter_of("RequestRedirect")])))
 
 
-@pytest.mark.thorough
 async def test_a_definition_that_rejects_the_features_stops_no_gateway(
     podwire_cluster: Cluster,
 ) -> None:

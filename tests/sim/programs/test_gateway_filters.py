@@ -106,7 +106,6 @@ async def test_timeouts_end_responses_but_not_websockets(podwire_cluster: Cluste
         )
 
 
-@pytest.mark.thorough
 async def test_a_timeout_under_faults_of_the_network(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     _, far = await start_gateway(cluster)
@@ -122,7 +121,6 @@ async def test_a_timeout_under_faults_of_the_network(podwire_cluster: Cluster) -
         assert "response, after rules[0].timeouts.backendRequest of 1s" in str(traced)
 
 
-@pytest.mark.thorough
 async def test_long_timeouts_and_one_slow_backend(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     url, far = await start_gateway(cluster)
@@ -196,7 +194,6 @@ async def test_no_mirror_affects_the_client(podwire_cluster: Cluster) -> None:
         assert reasons(status)["ResolvedRefs"] == "True ResolvedRefs"
 
 
-@pytest.mark.thorough
 async def test_copies_beyond_the_limit_are_dropped(podwire_cluster: Cluster) -> None:
     cluster, slow, fast = podwire_cluster, App(delay_s=100), App()
     url, _ = await start_gateway(cluster)

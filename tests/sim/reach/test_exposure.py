@@ -50,7 +50,6 @@ def summary(rows: Any) -> list[tuple[str, str, str]]:
     return [(row.source, row.target.rpartition("/")[2], row.via) for row in rows]
 
 
-@pytest.mark.thorough
 def test_each_closed_entrance_has_a_row_with_its_cause() -> None:
     report = podwire.reach(*state(is_open=False), base=state(is_open=True))
 
@@ -64,13 +63,11 @@ def test_each_closed_entrance_has_a_row_with_its_cause() -> None:
     assert "240.0." not in json.dumps(report.to_json())
 
 
-@pytest.mark.thorough
 def test_each_opened_entrance_has_a_row() -> None:
     report = podwire.reach(*state(is_open=True), base=state(is_open=False))
     assert (summary(report.opened), report.closed) == (EXPECTED, ())
 
 
-@pytest.mark.thorough
 def test_the_annotation_equals_the_field() -> None:
     web = deployment("web", 80)
     annotated = service("web", 80, **BALANCED)
@@ -80,7 +77,6 @@ def test_the_annotation_equals_the_field() -> None:
     assert (report.opened, report.closed) == ((), ())
 
 
-@pytest.mark.thorough
 def test_an_empty_base_is_an_empty_cluster(tmp_path: Path) -> None:
     web, file = deployment("web", 80), tmp_path / "old.yaml"
     assert podwire.reach(web, base=tmp_path).opened

@@ -66,7 +66,6 @@ def test_a_token_and_a_conversion_webhook_need_the_api_server() -> None:
     assert "no connections at all" in remark_on(report, "tokenless")
 
 
-@pytest.mark.thorough
 def test_only_certain_faults_of_connections_are_findings() -> None:
     hook = client("hook", DNS)
     hook[1]["metadata"]["annotations"] = {"helm.sh/hook": "pre-install"}
@@ -114,7 +113,6 @@ def test_only_certain_faults_of_connections_are_findings() -> None:
     assert "shop/deployment/operator has app=operator" in remark_on(report, "typo")
 
 
-@pytest.mark.thorough
 def test_a_known_api_server_leaves_no_doubt(tmp_path: Path) -> None:
     file = tmp_path / "cluster.json"
     file.write_text(json.dumps({"controlPlane": {"ip": "192.168.9.1", "port": 6443}}))
@@ -129,7 +127,6 @@ def test_a_known_api_server_leaves_no_doubt(tmp_path: Path) -> None:
     assert report.remarks == ()
 
 
-@pytest.mark.thorough
 def test_assumed_nodes_cause_no_finding() -> None:
     term = {"labelSelector": {"matchLabels": {"tier": "db"}}, "topologyKey": HOSTNAME}
     apart = {"podAntiAffinity": {REQUIRED: [term]}}
@@ -155,7 +152,6 @@ def test_assumed_nodes_cause_no_finding() -> None:
         report.verdict("shop/deployment/a", "shop/deployment/unplaced", 80)
 
 
-@pytest.mark.thorough
 def test_the_nodes_of_the_input_can_cause_a_finding_but_the_added_one_cannot() -> None:
     report = podwire.reach(
         node("one", "10.9.0.1"),

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 import podwire
 from tests.support.reach.manifests import deployment, service
 
 
-@pytest.mark.thorough
 def test_workloads_without_policies_are_one_sentence() -> None:
     objects = []
     for number in range(8):

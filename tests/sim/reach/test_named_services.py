@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 import podwire
 from tests.support.reach.manifests import DNS, Object, apps, deployment, obj, policy, service
 
@@ -80,7 +78,6 @@ def test_named_services_must_be_reachable() -> None:
     assert "Ingress shop/absent sends to shop/service/other:80" in remarks
 
 
-@pytest.mark.thorough
 def test_a_diff_marks_only_the_new_faults_and_uses_the_controller_of_the_input() -> None:
     label = {"gateway.networking.k8s.io/gateway-name": "edge"}
     spec = {
@@ -106,7 +103,6 @@ def test_a_diff_marks_only_the_new_faults_and_uses_the_controller_of_the_input()
     assert "its controller is edge/deployment/edge" in named[-1].cause
 
 
-@pytest.mark.thorough
 def test_a_block_that_rests_on_an_assumption_is_a_remark() -> None:
     by_label = {"namespaceSelector": {"matchLabels": {"name": "shop"}}}
     by_range = {"ipBlock": {"cidr": "10.42.0.0/16"}}

@@ -67,7 +67,7 @@ def test_rows_show_the_port_of_the_service_unless_a_node_port_is_declared() -> N
     assert set(re.findall(r"\b3[0-2]\d{3}\b", shown)) == {"30082", "30084"}
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("0", "1", "2")
 @pytest.mark.parametrize("seed", range(4))
 def test_other_services_change_no_row_of_a_service(seed: int) -> None:
     rng = random.Random(seed)

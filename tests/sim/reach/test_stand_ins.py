@@ -95,7 +95,6 @@ def test_only_real_faults_of_services_are_findings() -> None:
     assert any("shop/service/operated selects no pod" in remark for remark in report.remarks)
 
 
-@pytest.mark.thorough
 def test_stand_ins_survive_an_outage_of_any_node_and_change_no_flow() -> None:
     flows = [{"namespace": "shop", "from": "deployment/web", "to": "gone:80", "expect": "blocked"}]
     master = node("one", "10.9.0.1", "a")
@@ -116,7 +115,6 @@ def test_stand_ins_survive_an_outage_of_any_node_and_change_no_flow() -> None:
     assert report.flows[0].ok
 
 
-@pytest.mark.thorough
 def test_changed_peers_of_other_kinds_of_policies_appear_in_the_diff() -> None:
     def policies(team: dict[str, Any], selector: str) -> list[dict[str, Any]]:
         deny = {"action": "Deny", "from": [{"namespaces": team}]}
@@ -144,7 +142,7 @@ def test_changed_peers_of_other_kinds_of_policies_appear_in_the_diff() -> None:
     assert f"shop/stand-in/account=backup -> {DB}: all ports" in map(str, report.connections)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("[1-9]")
 @pytest.mark.parametrize("number", range(10))
 def test_a_random_edit_that_only_absent_pods_notice_appears_in_the_diff(number: int) -> None:
     for seed in range(number * 100, number * 100 + 100):

@@ -79,7 +79,6 @@ def test_a_mesh_hides_neither_drops_nor_their_findings_and_changes() -> None:
     assert report.verdict(WEB, "198.51.100.7", 443) == "open"
 
 
-@pytest.mark.thorough
 def test_an_allow_rule_matters_only_for_its_end_and_its_ports() -> None:
     isolated = policy("web", "web", egress=[])
     allows = cilium("web", egress=[*to_port(5432), *to_port(8080), *to_port(53, "UDP")])
@@ -106,7 +105,6 @@ def test_an_allow_rule_matters_only_for_its_end_and_its_ports() -> None:
     assert (report.findings, report.exit_code) == ((), 0)
 
 
-@pytest.mark.thorough
 def test_only_a_change_gives_a_diff_an_exit_code() -> None:
     before = [*SHOP, STRICT, cilium("db", ingress=to_port(5432))]
     after = [*before, cilium("db", ingress=to_port(5433))]
@@ -122,7 +120,7 @@ def test_only_a_change_gives_a_diff_an_exit_code() -> None:
         assert f"{title} was edited; it may select {DB}" in text
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("same*", "opened", "closed-external")
 @pytest.mark.parametrize(
     ("change", "target", "code"),
     [
@@ -134,6 +132,7 @@ def test_only_a_change_gives_a_diff_an_exit_code() -> None:
         ([policy("web", "web", egress=[DNS])], "db:5432", 1),
         ([policy("web", "web", egress=[DNS])], "db.example.com:5432", 2),
     ],
+    ids=["same", "same-external", "unrelated", "edited", "opened", "closed", "closed-external"],
 )
 def test_a_single_flow_differs_only_if_its_reasons_do(
     change: list[dict[str, Any]], target: str, code: int
@@ -147,7 +146,6 @@ def test_a_single_flow_differs_only_if_its_reasons_do(
     assert (report.flows[0].before, report.exit_code) == ("unknown", code)
 
 
-@pytest.mark.thorough
 def test_a_changed_rule_that_no_probe_reaches_is_reported() -> None:
     before = [*SHOP, policy("api", "api", egress=[]), cilium("api", egress=[{"toEndpoints": [{}]}])]
     moved = policy("db", "db", ingress=[{"from": apps("api"), "ports": [{"port": 5433}]}])
@@ -157,7 +155,6 @@ def test_a_changed_rule_that_no_probe_reaches_is_reported() -> None:
     assert f"{API} -> {DB}: TCP 5432-5433" in map(str, report.uncertain)
 
 
-@pytest.mark.thorough
 def test_in_ambient_mode_the_tunnel_decides() -> None:
     namespace = obj("v1", "Namespace", "shop", labels={"istio.io/dataplane-mode": "ambient"})
     tunnel = policy("api", "api", ingress=[{"from": apps("web"), "ports": [{"port": 15008}]}])
@@ -171,7 +168,7 @@ def test_in_ambient_mode_the_tunnel_decides() -> None:
     assert [each.verdict for each in report.flows] == verdicts
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("1", "2", "3")
 @pytest.mark.parametrize("seed", range(4))
 def test_policies_that_only_restrict_leave_blocked_connections_blocked(seed: int) -> None:
     drops = {"appliedTo": [{"podSelector": {}}], "egress": [{"action": "Drop"}]}

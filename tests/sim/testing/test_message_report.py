@@ -113,7 +113,6 @@ def test_a_late_write_overtakes_a_lease(network: str, cut: str) -> None:
     assert "exits" not in found[MESSAGES]  # the teardown
 
 
-@pytest.mark.thorough
 def test_recording_changes_no_packet(monkeypatch: pytest.MonkeyPatch) -> None:
     runs: list[list[tuple[float, bytes]]] = []
     output = NetNs.output
