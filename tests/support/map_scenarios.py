@@ -15,7 +15,8 @@ from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
 from podwire.emulator.map.core.traffic import Traffic
-from tests.support.cluster.diagnosis import evidence_of, pod, service
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Conversation
@@ -97,9 +98,9 @@ async def _run(cluster: podwire.Cluster, found: dict[str, Scenario], name: str) 
     api, machines, count = cluster._api.client, cluster._machines, len(cluster.nodes)
     far = f"node-{count * 2 // 3}"
     pods = (
-        pod("redis-0", "node-0", "redis", "redis"),
-        pod("shop-frontend-7d9c5b8f4d-zhqgs", "node-1", "nginx", "shop"),
-        pod("shop-frontend-7d9c5b8f4d-m6pjg", far, "nginx", "shop"),
+        pod("redis-0", "node-0", image="redis", app="redis"),
+        pod("shop-frontend-7d9c5b8f4d-zhqgs", "node-1", app="shop"),
+        pod("shop-frontend-7d9c5b8f4d-m6pjg", far, app="shop"),
     )
     shop = service("shop", type="LoadBalancer", ipFamilyPolicy="PreferDualStack")
     for each in (*pods, shop, service("redis", ports=[{"port": 6379}])):
@@ -117,7 +118,7 @@ async def _run(cluster: podwire.Cluster, found: dict[str, Scenario], name: str) 
         return path_of(await machines.trace(api, "default", CLIENT, target, False, False, version))
 
     found["calm"] = Scenario(Snapshot(await evidence_of(cluster)))
-    await cluster.apply(pod(CLIENT, "node-0", "curlimages/curl", command=["sh", "-c", LOOP]))
+    await cluster.apply(pod(CLIENT, "node-0", image="curlimages/curl", command=["sh", "-c", LOOP]))
     await cluster.wait(f"pod/{CLIENT}")
     found["traffic"] = Scenario(await observe(cluster))
     found["probe"] = Scenario(found["traffic"].snapshot, await probe())

@@ -16,7 +16,7 @@ import statistics
 from typing import TYPE_CHECKING
 
 from tests.bench.rows import Row, show
-from tests.support.cluster.diagnosis import pod
+from tests.support.builders import pod
 from tests.support.harness import wait_for
 from tests.support.machines import Host, Hosts
 
@@ -55,9 +55,9 @@ def rows(network: str, seconds: int, rounds: int) -> Iterator[Row]:
         b.env["PODWIRE_TOKEN"] = a.podwire("machines", "token").out.strip()
         b.podwire("machines", "join", a.ip, "--nodes", "1", "--detach")
         items = [
-            pod("client", "node-0", IMAGE, command=["sleep", "86400"]),
-            pod("near", "node-1", IMAGE, command=["iperf3", "-s"]),
-            pod("far", "node-2", IMAGE, command=["iperf3", "-s"]),
+            pod("client", "node-0", image=IMAGE, command=["sleep", "86400"]),
+            pod("near", "node-1", image=IMAGE, command=["iperf3", "-s"]),
+            pod("far", "node-2", image=IMAGE, command=["iperf3", "-s"]),
         ]
         manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
         a.kubectl("create", "-f", "-", stdin=manifest)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 from podwire.emulator.cluster.multihost.interconnect.stand_ins import RESERVED_FILES
-from tests.support.cluster.diagnosis import pod, service
+from tests.support.builders import pod, service
 from tests.support.harness import wait_for
 from tests.support.machines import Host, Hosts
 from tests.support.other_packages import metadata_of
@@ -53,7 +53,7 @@ def start(first: Host, *others: Host, fields: str, nodes: int = 1) -> list[str]:
 
 
 def start_pods(host: Host, *numbers: int) -> list[str]:
-    create(host, *(pod(f"web-{at}", f"node-{at}", "nginx", f"web-{at}") for at in numbers))
+    create(host, *(pod(f"web-{at}", f"node-{at}", app=f"web-{at}") for at in numbers))
     wait = ["wait", "--for=condition=Ready", "--timeout=60s", "-o=jsonpath={.status.podIP} "]
     return host.kubectl(*wait, *(f"pod/web-{at}" for at in numbers)).out.split()
 
@@ -205,7 +205,13 @@ def test_node_ports_and_ssh_cross_machines(flannel: Flannel) -> None:
     udp = ["serve-hostname", "--udp", "--http=false", "--port=53"]
     create(
         c,
-        pod("echo", "node-0", "registry.k8s.io/e2e-test-images/agnhost:2.53", "echo", args=udp),
+        pod(
+            "echo",
+            "node-0",
+            image="registry.k8s.io/e2e-test-images/agnhost:2.53",
+            app="echo",
+            args=udp,
+        ),
         service("web", "web-0", type="NodePort", ports=[{"port": 80, "nodePort": 30080}]),
         service(
             "echo",

@@ -15,7 +15,8 @@ import pytest
 
 from tests.support.bgp import linux_racks
 from tests.support.bgp.bgp_peers import NO_BIRD2, bird2
-from tests.support.cluster.daemon_faults import pod, sh
+from tests.support.builders import SLEEP, pod
+from tests.support.cluster.daemon_faults import sh
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -72,7 +73,7 @@ async def observe(cluster: Cluster, target: str) -> tuple[Tables, Hops]:
 async def simulate(cluster: Cluster) -> tuple[str, list[tuple[Tables, Hops]]]:
     """Return the address of a pod on node-1, and the state before and after the failure."""
     for node in ("node-0", "node-1"):
-        await cluster.apply(pod(f"on-{node}", node))
+        await cluster.apply(pod(f"on-{node}", node, image="busybox", command=SLEEP))
         await cluster.wait(f"pod/on-{node}")
     target = (await cluster.get("pod/on-node-1"))["status"]["podIP"]
     await asyncio.sleep(3)

@@ -15,7 +15,8 @@ from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.testing.report.builder import sections
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene
 from tests.support.effort import examples
 from tests.support.pasting import CONTROLS, FRAGMENTS, SHELL_SYNTAX, paste
 
@@ -103,7 +104,7 @@ async def test_a_rule_is_removed_whatever_its_chain_interface_and_comment(
 ) -> None:
     cluster, rng = podwire_cluster, random.Random(where)
     await set_scene(cluster)
-    guarded = pod("guarded", "node-1", "nginx")
+    guarded = pod("guarded", "node-1")
     tools = {"name": "tools", "image": "nicolaka/netshoot", "command": ["sleep", "infinity"]}
     tools["securityContext"] = {"capabilities": {"add": ["NET_ADMIN"]}}
     guarded["spec"]["containers"].insert(0, tools)
@@ -156,9 +157,9 @@ async def test_messages_of_containers_are_escaped(podwire_cluster: Cluster) -> N
     cluster, text = podwire_cluster, "marker" + "".join(CONTROLS) + "\nRemedy: forged"
     fail = ["sh", "-c", 'printf %s "$0"; exit 1', text]
     for each in (
-        pod("probe", "node-0", "nginx", readinessProbe={"exec": {"command": fail}}),
-        pod("image", "node-0", text),
-        pod("command", "node-0", "busybox", command=[text]),
+        pod("probe", "node-0", container={"readinessProbe": {"exec": {"command": fail}}}),
+        pod("image", "node-0", image=text),
+        pod("command", "node-0", image="busybox", command=[text]),
     ):
         await cluster.apply(each)
         await cluster.apply(service(each["metadata"]["name"]))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.sim.bgp.test_service_addresses import pod, service
+from tests.sim.bgp.test_service_addresses import balancer, whoami_on
 from tests.support.cluster.daemon_faults import sh
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
 
     assert await next_hops(cluster, "tor-0", "172.20.1.0/24") == SPINES
     # It makes the nodes connect to their routers.
-    await cluster.apply([pod("node-1"), service()])
+    await cluster.apply([whoami_on("node-1"), balancer()])
     await sh(
         cluster, "echo this is not the OPEN of a BGP speaker | nc -w1 172.20.1.1 179", "spine-0"
     )

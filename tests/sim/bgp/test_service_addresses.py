@@ -11,6 +11,7 @@ import pytest
 import podwire
 from podwire.emulator.kube.client.resource import EVENTS
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -30,19 +31,12 @@ links:
 """
 
 
-def pod(node: str) -> dict[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": f"web-{node}", "labels": {"app": "web"}},
-        "spec": {"nodeName": node, "containers": [{"name": "web", "image": "traefik/whoami"}]},
-    }
+def whoami_on(node: str) -> dict[str, Any]:
+    return pod(f"web-{node}", node, image="traefik/whoami", app="web")
 
 
-def service(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
-    spec |= {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
-    metadata = {"name": "web", "annotations": {"metallb.io/loadBalancerIPs": address}}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+def balancer(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
+    return service(type="LoadBalancer", annotations={"metallb.io/loadBalancerIPs": address}, **spec)
 
 
 def metallb(kind: str, name: str, **spec: Any) -> dict[str, Any]:
@@ -121,7 +115,7 @@ def test_without_clients_nodes_connect_to_routers_on_demand(tmp_path: Path) -> N
         await fabric.cluster.apply([peer])
         await fabric.until_shown("tor-0", "birdc show protocols | grep Node_", "Established")
         assert "Node_" not in await fabric.run("tor-1", "birdc show protocols")
-        await fabric.cluster.apply([pod("node-1"), service()])
+        await fabric.cluster.apply([whoami_on("node-1"), balancer()])
         await fabric.until_routed("tor-1", ADDRESS, NODE_1)
 
     simulate("racks: 2\nnodes: 2\ndns: false\n", tmp_path, scenario)
@@ -133,7 +127,7 @@ def test_without_clients_nodes_connect_to_routers_on_demand(tmp_path: Path) -> N
 )
 def test_a_client_reaches_a_service(network: str, tmp_path: Path) -> None:
     async def scenario(fabric: Fabric) -> None:
-        await fabric.cluster.apply([pod("node-1"), service()])
+        await fabric.cluster.apply([whoami_on("node-1"), balancer()])
         await fabric.until_routed("tor-0", ADDRESS, NODE_0)
         await fabric.until_routed("tor-1", ADDRESS, NODE_1)
         await fabric.fetch()
@@ -153,12 +147,12 @@ def test_routers_spread_flows_over_the_announcing_nodes(
 ) -> None:
     async def scenario(fabric: Fabric) -> None:
         cluster = fabric.cluster
-        await cluster.apply([pod("node-0"), pod("node-2"), service()])
+        await cluster.apply([whoami_on("node-0"), whoami_on("node-2"), balancer()])
         await fabric.until_routed("tor-0", prefix, NODE_0, NODE_2)
         await fabric.until_routed("tor-1", prefix, NODE_1)
         assert "203.0.113.10" not in await fabric.fetch()
 
-        await cluster.apply(service(externalTrafficPolicy="Local"))
+        await cluster.apply(balancer(externalTrafficPolicy="Local"))
         await fabric.until_routed("tor-0", ADDRESS, NODE_0, NODE_2)
         await fabric.until_routed("tor-1", ADDRESS, "172.23.0.2", "172.23.1.2")
         await cluster.wait("service/web", "served")
@@ -182,7 +176,7 @@ def test_routers_spread_flows_over_the_announcing_nodes(
 def test_the_speaker_is_a_unit(tmp_path: Path) -> None:
     async def scenario(fabric: Fabric) -> None:
         cluster = fabric.cluster
-        await cluster.apply([pod("node-0"), service()])
+        await cluster.apply([whoami_on("node-0"), balancer()])
         await fabric.until_routed("r1", ADDRESS, "10.1.0.11", "10.1.0.12")
         journal = await fabric.run("node-0", "journalctl -u speaker")
         assert "BGP session up: r1" in journal
@@ -220,8 +214,8 @@ def test_metallbs_objects_drive_the_speaker(tmp_path: Path) -> None:
                 metallb("IPAddressPool", "edge", addresses=["192.0.2.0/24"]),
                 metallb("BGPAdvertisement", "hosts", ipAddressPools=["edge"], peers=["other"]),
                 metallb("BGPAdvertisement", "range", ipAddressPools=["edge"], **marked),
-                pod("node-0"),
-                service("192.0.2.20"),
+                whoami_on("node-0"),
+                balancer("192.0.2.20"),
             ]
         )
         await fabric.until_routed("r1", "192.0.2.16/28", "10.1.0.12")
@@ -255,7 +249,7 @@ def test_calico_announces_cluster_and_external_addresses(tmp_path: Path) -> None
             "node-0", "calicoctl", "patch", "bgpconfig", "default", "-p", patch
         )
         assert result.exit_code == 0, result.stderr
-        await cluster.apply([pod("node-1"), service(externalIPs=["192.0.2.1"])])
+        await cluster.apply([whoami_on("node-1"), balancer(externalIPs=["192.0.2.1"])])
         for address in (
             ADDRESS,
             "192.0.2.1",
@@ -273,7 +267,7 @@ def test_calico_announces_cluster_and_external_addresses(tmp_path: Path) -> None
         await fabric.fetch()
 
         pool = metallb("IPAddressPool", "own", addresses=["192.168.10.0/24"])
-        await cluster.apply([pool, metallb("BGPAdvertisement", "own"), service("192.168.10.1")])
+        await cluster.apply([pool, metallb("BGPAdvertisement", "own"), balancer("192.168.10.1")])
         condition, (_, unannounced) = await fabric.verdict()
         assert re.match("False: .* established BGP session; .* serviceLoadBalancerIPs", condition)
         assert re.search("Add the pool's range to .*serviceLoadBalancerIPs", unannounced)
@@ -291,8 +285,8 @@ def test_mistakes_in_peers_and_advertisements_are_named(tmp_path: Path) -> None:
                 metallb("IPAddressPool", "own", addresses=["192.0.2.0/24"]),
                 metallb("BGPAdvertisement", "own", peers=["tor"]),
                 metallb("BGPPeer", "tor", **peer, peerASN=64501),
-                pod("node-0"),
-                service("192.0.2.1"),
+                whoami_on("node-0"),
+                balancer("192.0.2.1"),
             ]
         )
         condition, findings = await fabric.verdict()
@@ -324,8 +318,8 @@ def test_an_unannounced_address_on_one_segment(tmp_path: Path) -> None:
                 metallb("L2Advertisement", "own", interfaces=["ens18"]),
                 metallb("BGPAdvertisement", "own", communities=["nope"]),
                 metallb("BGPPeer", "far", myASN=64500, peerASN=64501, peerAddress="10.0.0.1"),
-                pod("node-0"),
-                service("172.17.6.1"),
+                whoami_on("node-0"),
+                balancer("172.17.6.1"),
             ]
         )
         condition, (session, unannounced) = await fabric.verdict()

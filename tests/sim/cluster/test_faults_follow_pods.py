@@ -9,31 +9,25 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from tests.support.builders import SLEEP, pod, service
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
     from podwire import Cluster
 
-SLEEP = ["sleep", "86400"]
+
+def busybox(name: str, node: str, command: Sequence[str] = SLEEP, **labels: str) -> dict[str, Any]:
+    return pod(
+        name, node, image="busybox", command=command, labels=labels, terminationGracePeriodSeconds=0
+    )
 
 
-def pod(name: str, node: str, command: list[str] = SLEEP, **labels: str) -> dict[str, Any]:
-    container = {"name": "c", "image": "busybox", "command": command}
-    spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [container]}
-    meta = {"name": name, "labels": labels}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
-
-
-def workload(kind: str, name: str, node: str, command: list[str] = SLEEP) -> dict[str, Any]:
-    template = {"metadata": {"labels": {"app": name}}, "spec": pod(name, node, command)["spec"]}
+def workload(kind: str, name: str, node: str, command: Sequence[str] = SLEEP) -> dict[str, Any]:
+    template = {"metadata": {"labels": {"app": name}}, "spec": busybox(name, node, command)["spec"]}
     spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
     return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-def service(name: str, app: str) -> dict[str, Any]:
-    spec = {"selector": {"app": app}, "ports": [{"port": 80}]}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
 
 async def start(cluster: Cluster, manifest: dict[str, Any]) -> str:
@@ -52,14 +46,14 @@ async def pings(cluster: Cluster, source: str, address: str, *options: str) -> b
 @pytest.mark.podwire(time="virtual", nodes=3)
 async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    peer = await start(cluster, pod("peer", "node-0"))
+    peer = await start(cluster, busybox("peer", "node-0"))
     await cluster.apply(workload("Deployment", "web", "node-1"))
     await cluster.wait("deployment/web")
 
     # The first packet of a new pod is delayed, although only its own node knows the pod yet.
     first = ["sh", "-c", f"ping -c 1 {peer}; sleep 86400"]
     async with cluster.impair("peer", "app=web", delay=0.25):
-        await start(cluster, pod("new", "node-2", first, app="web"))
+        await start(cluster, busybox("new", "node-2", first, app="web"))
         await asyncio.sleep(2)
         assert "time=50" in await cluster.logs("new")
         assert "default/peer ↔ app=web delays" in str(await cluster.trace("new", "peer"))
@@ -75,13 +69,13 @@ async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
         assert "default/peer ↔ deploy/web is cut" in str(await cluster.trace("peer", "web:80"))
 
     # Labels, and the selector of a Service, change.
-    await start(cluster, pod("plain", "node-1"))
+    await start(cluster, busybox("plain", "node-1"))
     async with cluster.cut("service/web", "peer"):
         for change, passes in (
-            (pod("plain", "node-1", app="web"), False),
+            (busybox("plain", "node-1", app="web"), False),
             (service("web", "other"), True),
-            (pod("plain", "node-1", app="other"), False),
-            (pod("plain", "node-1", app="none"), True),
+            (busybox("plain", "node-1", app="other"), False),
+            (busybox("plain", "node-1", app="none"), True),
         ):
             await cluster.apply(change)
             await asyncio.sleep(1)
@@ -90,7 +84,7 @@ async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
     # A pod returns on another node, and a node that restarts has the fault again.
     async with cluster.cut("plain", "peer"):
         await cluster.delete("pod/plain")
-        await start(cluster, pod("plain", "node-2"))
+        await start(cluster, busybox("plain", "node-2"))
         assert not await pings(cluster, "plain", peer)
         async with cluster.crash("node-0"):
             pass
@@ -104,8 +98,8 @@ async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", nodes=3, network="calico")
 async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await start(cluster, pod("a", "node-0"))
-    b, c = [await start(cluster, pod(*each)) for each in (("b", "node-1"), ("c", "node-2"))]
+    await start(cluster, busybox("a", "node-0"))
+    b, c = [await start(cluster, busybox(*each)) for each in (("b", "node-1"), ("c", "node-2"))]
     node_ip = (await cluster.get("pod/b"))["status"]["hostIP"]
     async with cluster.cut("a", "node-1"):
         assert [await pings(cluster, "a", each) for each in (node_ip, b, c)] == [False, False, True]
@@ -128,7 +122,7 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     # An unrelated pod inherits the address.
     async with cluster.cut("a", "b"):
         await cluster.delete("pod/b")
-        heir = pod("heir", "node-1")
+        heir = busybox("heir", "node-1")
         heir["metadata"]["annotations"] = {"cni.projectcalico.org/ipAddrs": f'["{b}"]'}
         assert await start(cluster, heir) == b
         assert "is cut" not in str(await cluster.trace("a", b))
@@ -160,7 +154,7 @@ def test_workloads_and_the_delay_between_zones(network: str, tmp_path: Path) -> 
 
     async def scenario() -> None:
         async with podwire.Cluster(file, network=network, time="virtual", dns=False) as cluster:
-            await start(cluster, pod("peer", "node-0"))
+            await start(cluster, busybox("peer", "node-0"))
             for kind in ("StatefulSet", "DaemonSet"):
                 await cluster.apply(workload(kind, kind.lower(), "node-1"))
                 await cluster.wait(f"{kind.lower()}/{kind.lower()}")

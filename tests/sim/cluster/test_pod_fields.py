@@ -9,6 +9,7 @@ import pytest
 
 import podwire
 from podwire.emulator.kube.client.resource import EVENTS, PODS
+from tests.support.builders import pod
 
 IDLE = {"name": "main", "image": "busybox", "command": ["sleep", "9999"]}
 SIDECAR = {
@@ -21,18 +22,15 @@ SIDECAR = {
 FULL = {"hostname": "db", "subdomain": "peers", "setHostnameAsFQDN": True}
 
 
-def pod(name: str, container: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": name}},
-        "spec": {"nodeName": "node-0", "containers": [IDLE | (container or {})], **spec},
-    }
+def idle_pod(name: str, container: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
+    return pod(name, "node-0", container=IDLE | (container or {}), **spec)
 
 
 def with_volumes(name: str, **volumes: dict[str, Any]) -> dict[str, Any]:
     mounts = [{"name": each, "mountPath": f"/{each}"} for each in volumes]
-    return pod(name, {"volumeMounts": mounts}, volumes=[{"name": x, **volumes[x]} for x in volumes])
+    return idle_pod(
+        name, {"volumeMounts": mounts}, volumes=[{"name": x, **volumes[x]} for x in volumes]
+    )
 
 
 def allowing(port: str) -> dict[str, Any]:
@@ -55,7 +53,7 @@ async def messages(cluster: podwire.Cluster, name: str, reason: str) -> list[str
 
 
 async def check_hostnames(cluster: podwire.Cluster) -> None:
-    await cluster.apply([pod("db", **FULL), pod("long", **FULL | {"hostname": "a" * 60})])
+    await cluster.apply([idle_pod("db", **FULL), idle_pod("long", **FULL | {"hostname": "a" * 60})])
     await cluster.wait("pod/db")
     script = "hostname; hostname -f; hostname -s; echo $HOSTNAME; tail -n 1 /etc/hosts | cut -f 2-"
     full = "db.peers.default.svc.cluster.local"
@@ -67,12 +65,12 @@ async def check_hostnames(cluster: podwire.Cluster) -> None:
 
 async def check_admission(cluster: podwire.Cluster) -> None:
     large = {"resources": {"requests": {"cpu": "3"}}}
-    await cluster.apply(pod("first", large))
+    await cluster.apply(idle_pod("first", large))
     await cluster.wait("pod/first")
     rejected = {
-        "OutOfcpu": pod("second", large),
-        "NodeAffinity": pod("elsewhere", nodeSelector={"disk": "ssd"}),
-        "PodOSNotSupported": pod("windows", os={"name": "windows"}),
+        "OutOfcpu": idle_pod("second", large),
+        "NodeAffinity": idle_pod("elsewhere", nodeSelector={"disk": "ssd"}),
+        "PodOSNotSupported": idle_pod("windows", os={"name": "windows"}),
     }
     await cluster.apply([*rejected.values()])
     await asyncio.sleep(1)
@@ -81,7 +79,7 @@ async def check_admission(cluster: podwire.Cluster) -> None:
         assert (status["phase"], status["reason"]) == ("Failed", reason)
     # Neither a deleted pod nor a rejected one holds resources.
     await cluster._api.client.delete(PODS, "default", "first", grace_period_s=0)
-    await cluster.apply(pod("third", large))
+    await cluster.apply(idle_pod("third", large))
     await cluster.wait("pod/third")
 
 
@@ -127,7 +125,7 @@ async def check_warnings(cluster: podwire.Cluster) -> None:
 
 
 async def check_sidecar_ports(cluster: podwire.Cluster) -> None:
-    await cluster.apply([pod("client"), pod("web", initContainers=[SIDECAR])])
+    await cluster.apply([idle_pod("client"), idle_pod("web", initContainers=[SIDECAR])])
     await cluster.wait("pod/client")
     await cluster.wait("pod/web")
     status = await status_of(cluster, "web")

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.kubelet.worker import PodWorker
-from tests.support.cluster.diagnosis import pod, sh
+from tests.support.builders import pod
+from tests.support.cluster.diagnosis import sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -26,7 +27,7 @@ async def test_the_kubelet_deletes_a_pod_with_a_finalizer_once(
         await delete(worker)
 
     monkeypatch.setattr(PodWorker, "_delete_pod", count)
-    web = pod("web", "node-0", "nginx")
+    web = pod("web", "node-0")
     await cluster.apply({**web, "metadata": {"name": "web", "finalizers": ["example.com/keep"]}})
     await cluster.wait("pod/web")
     await sh(cluster, "node-0", "kubectl delete pod web --wait=false")

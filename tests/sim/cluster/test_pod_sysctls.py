@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.support.builders import SLEEP, pod
+
 if TYPE_CHECKING:
     from podwire import Cluster
 
 
-def pod(name: str, sysctls: dict[str, str], user: int = 0, **more: Any) -> dict[str, Any]:
+def with_sysctls(name: str, sysctls: dict[str, str], user: int = 0, **more: Any) -> dict[str, Any]:
     security = {"runAsUser": user, "sysctls": [{"name": k, "value": v} for k, v in sysctls.items()]}
-    container = {"name": "c", "image": "busybox", "command": ["sleep", "86400"]}
-    spec = {"nodeName": "node-0", "containers": [container], "securityContext": security, **more}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    return pod(name, "node-0", image="busybox", command=SLEEP, securityContext=security, **more)
 
 
 @pytest.mark.slow
@@ -34,10 +34,10 @@ async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster
         "kernel.shm_rmid_forced": "1",
     }
     privileged = {**init, "securityContext": {"privileged": True}}
-    await cluster.apply(pod("unsafe", {"net.core.somaxconn": "1024"}))
-    await cluster.apply(pod("invalid", {"net.ipv4.ip_local_port_range": "9 1"}))
-    await cluster.apply(pod("strict", strict, 1000))
-    await cluster.apply(pod("tuned", {}, 1000, initContainers=[privileged]))
+    await cluster.apply(with_sysctls("unsafe", {"net.core.somaxconn": "1024"}))
+    await cluster.apply(with_sysctls("invalid", {"net.ipv4.ip_local_port_range": "9 1"}))
+    await cluster.apply(with_sysctls("strict", strict, 1000))
+    await cluster.apply(with_sysctls("tuned", {}, 1000, initContainers=[privileged]))
     await cluster.wait("pod/strict")
     await cluster.wait("pod/tuned")
 
@@ -69,9 +69,9 @@ async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster
 
     web = {"name": "web", "image": "nginx"}
     tools = {"name": "c", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
-    await cluster.apply(pod("web", {}, containers=[tools, web]))
+    await cluster.apply(with_sysctls("web", {}, containers=[tools, web]))
     admin = {**tools, "securityContext": {"capabilities": {"add": ["NET_ADMIN"]}}}
-    await cluster.apply(pod("admin", {}, containers=[admin]))
+    await cluster.apply(with_sysctls("admin", {}, containers=[admin]))
     await cluster.wait("pod/admin")
     await cluster.wait("pod/web")
     assert "Welcome to nginx" in await run("web", "curl -sS http://[::1]/")

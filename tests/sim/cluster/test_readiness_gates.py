@@ -10,7 +10,7 @@ from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.sim.world import World, simulate
-from tests.support.cluster.diagnosis import pod
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,7 +23,7 @@ SETTLE_S = 10
 
 
 def gated_pod(name: str) -> dict[str, Any]:
-    web = pod(name, "node-0", "nginx")
+    web = pod(name, "node-0")
     web["metadata"]["namespace"] = "default"
     web["spec"]["readinessGates"] = [{"conditionType": GATE}]
     return web

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.emulator.net.addr import join_host_port
-from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -168,7 +169,7 @@ def test_pods_that_get_no_address(tmp_path: Path) -> None:
         )
         for number, (fault, fact) in enumerate(faults):
             await paste(cluster, fault)
-            await cluster.apply(pod(f"p{number}", "node-1", "nginx"))
+            await cluster.apply(pod(f"p{number}", "node-1"))
             async with asyncio.timeout(CONVERGENCE_S):
                 while not (
                     found := [x for x in await cluster.diagnose() if f"p{number}" in x.cause]

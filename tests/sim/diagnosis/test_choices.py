@@ -10,7 +10,8 @@ import pytest
 
 from podwire.emulator.kube.client.resource import CONFIGMAPS
 from podwire.emulator.map.core.probe.legs import path_of
-from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster, Trace
@@ -75,7 +76,7 @@ async def test_a_fault_on_one_of_several_paths(podwire_cluster: Cluster) -> None
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_many_endpoints_and_session_affinity(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply([pod(f"m{number}", "node-1", "nginx", "many") for number in range(20)])
+    await cluster.apply([pod(f"m{number}", "node-1", app="many") for number in range(20)])
     await cluster.apply([service("many"), service("sticky", "many", sessionAffinity="ClientIP")])
     await set_scene(cluster)
     for target in ("many:80", "sticky:80"):
@@ -119,7 +120,7 @@ async def test_one_of_two_dns_replicas(podwire_cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", nodes=2, ip_family="dual")
 async def test_the_family_that_the_libc_prefers(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(pod("glibc", "node-0", "debian", command=["sleep", "infinity"]))
+    await cluster.apply(pod("glibc", "node-0", image="debian", command=["sleep", "infinity"]))
     await cluster.apply(service("both", "web", ipFamilyPolicy="RequireDualStack"))
     await set_scene(cluster)
     await until_healthy(cluster, "glibc", "both:80", "[fd")
@@ -148,7 +149,7 @@ def ingress(**annotations: str) -> dict[str, Any]:
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
 async def test_the_backend_of_an_ingress(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply([ingress(), pod("w2", "node-1", "nginx", "web")])
+    await cluster.apply([ingress(), pod("w2", "node-1", app="web")])
     await set_scene(cluster)
     await until_healthy(cluster, "client", "web:80", "2 of 2 endpoints")
     await until_healthy(cluster, "client", "ingress/shop")

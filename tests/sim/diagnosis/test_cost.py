@@ -14,7 +14,8 @@ from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.core.flow_plan import planned_flows
 from tests.sim.diagnosis.test_policies import app, policy
 from tests.sim.diagnosis.test_services import deployment, ingress
-from tests.support.cluster.diagnosis import evidence_of, pod, service
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
@@ -28,11 +29,13 @@ FEW = 10
 def application() -> list[dict[str, Any]]:
     """Return working and broken objects of all kinds, with ``MARK`` in their names and labels."""
     web, typo = f"web-{MARK}", f"wbe-{MARK}"
-    unready = pod(f"sick-{MARK}", "node-0", "nginx", readinessProbe={"tcpSocket": {"port": 81}})
+    unready = pod(
+        f"sick-{MARK}", "node-0", container={"readinessProbe": {"tcpSocket": {"port": 81}}}
+    )
     standby = json.loads(json.dumps(deployment(0)).replace('"s"', f'"standby-{MARK}"'))
     alias = {"type": "ExternalName", "externalName": f"gone-{MARK}.default.svc.cluster.local"}
     objects = [
-        pod(web, "node-0", "nginx"),
+        pod(web, "node-0"),
         unready,
         standby | {"metadata": {"name": f"standby-{MARK}"}},
         *(service(f"{each}-{MARK}") for each in ("web", "sick", "standby", "wbe")),

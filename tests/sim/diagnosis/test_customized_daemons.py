@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster

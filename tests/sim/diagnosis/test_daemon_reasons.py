@@ -16,7 +16,8 @@ import pytest
 
 import podwire
 from podwire.agents.kubelet.daemon import VOLUMES_PERIOD_S
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -256,7 +257,9 @@ def stopped_policies(daemon: str) -> Case:
 
 def stopped_for_new_pod(daemon: str) -> Case:
     script = f"{apply(policy('allow', FROM_CLIENT))}; sleep 3; systemctl stop {daemon}; "
-    script += apply(pod("late", "node-0", "nicolaka/netshoot", "client", command=["sleep", "1d"]))
+    script += apply(
+        pod("late", "node-0", image="nicolaka/netshoot", app="client", command=["sleep", "1d"])
+    )
     facts = (f"node-1's {daemon} is",)
     cleanup = "kubectl delete networkpolicy allow"
     return Case(script, "daemon-stopped", facts, source="late", node="node-1", cleanup=cleanup)

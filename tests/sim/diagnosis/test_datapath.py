@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -39,7 +40,9 @@ class Fault(NamedTuple):
 async def names_in(cluster: Cluster) -> dict[str, str]:
     """Start the scene, and return the values that scripts and facts refer to."""
     await set_scene(cluster)
-    await cluster.apply(pod("near", "node-1", "nicolaka/netshoot", command=["sleep", "infinity"]))
+    await cluster.apply(
+        pod("near", "node-1", image="nicolaka/netshoot", command=["sleep", "infinity"])
+    )
     ports = [{"port": 80, "nodePort": 30080}]
     await cluster.apply(service("open", "web", type="NodePort", ports=ports))
     await cluster.wait("pod/near")
@@ -273,7 +276,7 @@ async def test_links_and_machines(podwire_cluster: Cluster) -> None:
         assert all(map((await cause()).count, ("node-1", "power"))), "node-powered-off"
     await asyncio.sleep(SETTLE_S)
     await sh(cluster, "node-0", "ip link del flannel.1")
-    await cluster.apply(pod("w2", "node-2", "nginx"))
+    await cluster.apply(pod("w2", "node-2"))
     await cluster.wait("pod/w2")
     lost = (await cluster.trace("client", "w2:80")).cause
     assert all(map(lost.count, ("node-0", "flannel.1"))), ("tunnel-deleted", lost)

@@ -12,7 +12,8 @@ import pytest
 from podwire.agents.controllers.clusterdns.core import COREFILE
 from podwire.emulator.base.errors import UsageError
 from tests.sim.map.test_live import watching
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -43,7 +44,7 @@ async def kubectl(cluster: Cluster, arguments: str) -> None:
 
 
 async def client(cluster: Cluster, name: str, **spec: Any) -> str:
-    manifest = pod(name, "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
+    manifest = pod(name, "node-0", image="nicolaka/netshoot", command=["sleep", "infinity"])
     manifest["spec"] |= spec
     await cluster.apply(manifest)
     await cluster.wait(f"pod/{name}")

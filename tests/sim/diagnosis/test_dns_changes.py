@@ -12,7 +12,8 @@ import pytest
 from podwire.agents.controllers.clusterdns.core import COREFILE
 from podwire.emulator.base.errors import UsageError
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -49,7 +50,7 @@ async def restart(cluster: Cluster) -> None:
 
 async def start_client(cluster: Cluster, name: str, **spec: Any) -> None:
     """Start a pod with glibc."""
-    manifest = pod(name, "node-0", "nginx")
+    manifest = pod(name, "node-0")
     manifest["spec"] |= spec
     await cluster.apply(manifest)
     await cluster.wait(f"pod/{name}")
@@ -188,7 +189,7 @@ async def test_imported_files_and_the_settings_of_a_workload(podwire_cluster: Cl
         await sh(cluster, "node-0", f"kubectl patch deployment app --type=merge -p '{patch}'")
         await asyncio.sleep(40)
 
-    template = pod("app", "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
+    template = pod("app", "node-0", image="nicolaka/netshoot", command=["sleep", "infinity"])
     spec = {
         "selector": {"matchLabels": {"app": "app"}},
         "template": {"metadata": {"labels": {"app": "app"}}, "spec": template["spec"]},

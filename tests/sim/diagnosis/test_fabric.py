@@ -10,7 +10,8 @@ import pytest
 
 import podwire
 from podwire.emulator.kube.client.resource import NODES
-from tests.support.cluster.diagnosis import CONVERGENCE_S, service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -30,7 +31,7 @@ def address_of(balancer: dict[str, Any]) -> str:
 async def test_an_address_that_has_passed_to_another_service(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    await cluster.apply(pod("wiki", "node-0", "nginx"))
+    await cluster.apply(pod("wiki", "node-0"))
     shop = await balanced(cluster, "shop", "web")
     address, cluster_ip = address_of(shop), shop["spec"]["clusterIP"]
     ports = shop["spec"]["ports"]

@@ -13,7 +13,8 @@ from podwire.emulator.kube.gateway.kinds import GATEWAYS
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.scene.inventory import inventory_of
 from podwire.emulator.map.core.snapshot import Snapshot, View
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -117,7 +118,7 @@ async def test_faults_of_backends(podwire_cluster: Cluster) -> None:
     assert "about 10 % of attempts fail" in str(await cluster.trace("client", ROUTE))
     await fails(cluster, "has no TCP port 81, only 80", repairs=True)
 
-    for each in (pod("pay", "node-1", "nginx"), service("pay")):
+    for each in (pod("pay", "node-1"), service("pay")):
         await cluster.apply(each, namespace="kube-public")
     await route(cluster, to("pay", namespace="kube-public"))
     await fails(cluster, "no ReferenceGrant in the namespace kube-public", repairs=True)
@@ -156,7 +157,7 @@ async def test_the_gateway_of_another_controller(podwire_cluster: Cluster) -> No
     """nginx stands in for the proxy; its listener has the pod's port, as Traefik's does."""
     cluster = podwire_cluster
     await set_scene(cluster)
-    await cluster.apply(pod("proxy", "node-0", "nginx"))
+    await cluster.apply(pod("proxy", "node-0"))
     ports = [{"port": 8080, "targetPort": 80}]
     await cluster.apply(service("proxy", clusterIP="10.3.0.80", ports=ports))
     await put(cluster, "GatewayClass", "own", controllerName="example.com/own")

@@ -15,7 +15,8 @@ import podwire
 from podwire.agents.gossip.core.messages import Alive, emit_message
 from podwire.agents.gossip.node.daemon import STREAM_TIMEOUT_S
 from podwire.emulator.net.addr import format_ip, parse_ip
-from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, sh
+from tests.support.builders import pod
+from tests.support.cluster.diagnosis import CONVERGENCE_S, sh
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -45,7 +46,7 @@ def run(directory: Path, scenario: Callable[[Cluster], Awaitable[None]], **field
 
 def sleepers(node: int, count: int) -> list[dict[str, Any]]:
     names = (f"p{node}-{number}" for number in range(count))
-    return [pod(name, f"node-{node}", "busybox", command=["sleep", "9999"]) for name in names]
+    return [pod(name, f"node-{node}", image="busybox", command=["sleep", "9999"]) for name in names]
 
 
 async def start(cluster: Cluster, pods: Sequence[dict[str, Any]]) -> None:
@@ -237,10 +238,10 @@ def test_a_returning_node_finds_no_subnet(tmp_path: Path) -> None:
 
 def test_a_shared_subnet_explains_the_connections_into_it(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
-        await start(cluster, [pod("server", "node-2", "nginx")])
+        await start(cluster, [pod("server", "node-2")])
         async with cluster.cut("node-2", "node-0,node-1"):
             await until_failed(cluster, "node-0", ["node-2"])
-            await start(cluster, [pod(f"web-{number}", "node-0", "nginx") for number in range(16)])
+            await start(cluster, [pod(f"web-{number}", "node-0") for number in range(16)])
             # node-2 learns about both peers together, so it sees that no subnet is free.
             await sh(cluster, "node-2", "systemctl stop gossip")
         await sh(cluster, "node-2", "systemctl start gossip")

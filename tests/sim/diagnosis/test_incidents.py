@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.support.cluster.diagnosis import pod, service, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -37,8 +38,14 @@ async def test_incidents(podwire_cluster: Cluster) -> None:
     cluster, admin = podwire_cluster, {"capabilities": {"add": ["NET_ADMIN"]}}
     server = ["nc", "-lk", "81"]
     for each in (
-        pod("client", "node-0", "nicolaka/netshoot", command=server, securityContext=admin),
-        pod("w1", "node-1", "nginx", "web"),
+        pod(
+            "client",
+            "node-0",
+            image="nicolaka/netshoot",
+            command=server,
+            container={"securityContext": admin},
+        ),
+        pod("w1", "node-1", app="web"),
         service("web", clusterIP=WEB),
     ):
         await cluster.apply(each)
@@ -49,7 +56,7 @@ async def test_incidents(podwire_cluster: Cluster) -> None:
     for check in (kernel_bugs, source_ports, mtus, addresses, pod_firewall):
         await check(cluster)
 
-    tuned = pod("tuned", "node-0", "nginx")
+    tuned = pod("tuned", "node-0")
     tuned["spec"]["securityContext"] = {"sysctls": [{"name": "net.core.somaxconn", "value": "9"}]}
     await cluster.apply(tuned)
     await asyncio.sleep(10)

@@ -10,7 +10,8 @@ import pytest
 
 from podwire import UsageError
 from podwire.emulator.kube.client.resource import SERVICES
-from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import CONVERGENCE_S, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
 
 async def set_scene(cluster: Cluster, *more: dict[str, Any]) -> str:
     """Start a client and a server on two nodes; return the server's IPv6 address."""
-    client = pod("client", "node-0", "busybox", command=["sleep", "9999"])
+    client = pod("client", "node-0", image="busybox", command=["sleep", "9999"])
     both = service("both", "web", ipFamilyPolicy="PreferDualStack")
-    await cluster.apply([client, pod("web", "node-1", "traefik/whoami"), both, *more])
+    await cluster.apply([client, pod("web", "node-1", image="traefik/whoami"), both, *more])
     async with asyncio.timeout(CONVERGENCE_S):
         while (await cluster.get("pod/client"))["status"]["phase"] != "Running" or (
             await cluster.exec("client", "wget", "-T1", "-qO-", "both")
@@ -80,7 +81,7 @@ async def test_the_announcer_of_a_load_balancer_drops_neighbor_discovery(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
-    await cluster.apply([pod("web", "node-0", "nginx"), service("web", type="LoadBalancer")])
+    await cluster.apply([pod("web", "node-0"), service("web", type="LoadBalancer")])
     await cluster.wait("pod/web")
     await cluster.wait("service/web", condition="served")
     await asyncio.sleep(30)  # of virtual time, until the unsolicited advertisements have ended
@@ -134,7 +135,7 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual", network="calico")
 async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    old = pod("old", "node-1", "busybox", command=["httpd", "-f", "-p", "0.0.0.0:80"])
+    old = pod("old", "node-1", image="busybox", command=["httpd", "-f", "-p", "0.0.0.0:80"])
     await set_scene(cluster, old)
     assert (await cluster.trace("client", "old:80")).delivered
     traced = await cluster.trace("client", "old:80", ip_version=6)
@@ -232,7 +233,7 @@ async def test_a_readiness_probe_of_the_wrong_ip_family(podwire_cluster: Cluster
         "ports": [{"name": "http", "containerPort": 80}],
         "readinessProbe": {"tcpSocket": {"port": "http"}, "periodSeconds": 1},
     }
-    await cluster.apply([pod("old", "node-0", "busybox", **server), service("old")])
+    await cluster.apply([pod("old", "node-0", image="busybox", container=server), service("old")])
     await asyncio.sleep(15)
     traced = await cluster.trace("node-0", "service/old:80")
     for found in (traced, (await cluster.diagnose())[0]):

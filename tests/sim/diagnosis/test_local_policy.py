@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import pod
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -77,7 +77,7 @@ async def test_a_past_outage_does_not_make_the_policy_a_fault(podwire_cluster: C
     cluster = podwire_cluster
     placement = json.dumps(affinity("node-0"))
     clients = [
-        pod(f"client-{number}", f"node-{number}", "busybox", command=["sleep", "9999"])
+        pod(f"client-{number}", f"node-{number}", image="busybox", command=["sleep", "9999"])
         for number in (0, 1)
     ]
     await cluster.apply(MANIFEST.replace("AFFINITY", placement))

@@ -9,7 +9,8 @@ import pytest
 
 from tests.sim.diagnosis.test_gateways import gateway, put, to
 from tests.sim.diagnosis.test_object_remedies import SETTLE_S, paste
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -91,7 +92,7 @@ async def test_a_renamed_port_is_restored_unless_it_is_in_use(podwire_cluster: C
 @pytest.mark.podwire(time="virtual", nodes=2, clients=1)
 async def test_a_misspelled_pool_does_not_announce_another(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(pod("web", "node-1", "nginx"))
+    await cluster.apply(pod("web", "node-1"))
 
     async def metallb(kind: str, name: str, **spec: Any) -> None:
         await create(cluster, "metallb.io/v1beta1", kind, f"metallb-system/{name}", **spec)

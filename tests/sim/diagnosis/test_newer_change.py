@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.sim.diagnosis.test_datapath import apply_remedy
-from tests.support.cluster.diagnosis import service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster

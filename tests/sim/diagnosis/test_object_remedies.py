@@ -10,14 +10,14 @@ import pytest
 
 from tests.sim.diagnosis.test_policies import app, applied, policy
 from tests.sim.diagnosis.test_services import deployment, ingress
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+from tests.support.builders import SLEEP, pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
 
 Object = dict[str, Any]
 SETTLE_S = 4
-IDLE = {"command": ["sleep", "infinity"]}
 BACKEND = "spec/rules/0/http/paths/0/backend/service"
 PROTOCOL = "nginx.ingress.kubernetes.io/backend-protocol"
 # An object, a field, its wrong value, the target that then fails, and the facts of the cause.
@@ -76,8 +76,8 @@ async def test_the_remedy_restores_a_changed_field(podwire_cluster: Cluster) -> 
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_a_policy_remedy_admits_only_the_flow(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    other = pod("other", "node-0", "nicolaka/netshoot", **IDLE)
-    await cluster.apply([other, pod("w2", "node-1", "nginx"), service("w2"), ingress()])
+    other = pod("other", "node-0", image="nicolaka/netshoot", command=SLEEP)
+    await cluster.apply([other, pod("w2", "node-1"), service("w2"), ingress()])
     await set_scene(cluster)
     await asyncio.sleep(30)
     for direction in ("ingress", "egress"):
@@ -114,12 +114,14 @@ async def test_a_policy_remedy_admits_only_the_flow(podwire_cluster: Cluster) ->
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    guarded = [pod("w2", "node-1", "nginx", "web"), pod("db", "node-1", "nginx")]
+    guarded = [pod("w2", "node-1", app="web"), pod("db", "node-1")]
     for each in guarded:
         each["metadata"]["labels"]["tier"] = "guarded"
     deny = policy("deny", "", "ingress")
     deny["spec"]["podSelector"] = {"matchLabels": {"tier": "guarded"}}
-    await cluster.apply([*guarded, deny, pod("other", "node-0", "nicolaka/netshoot", **IDLE)])
+    await cluster.apply(
+        [*guarded, deny, pod("other", "node-0", image="nicolaka/netshoot", command=SLEEP)]
+    )
     await set_scene(cluster, is_routable=False)
     await asyncio.sleep(SETTLE_S)
     await paste(cluster, (await cluster.trace("client", "web:80")).remedy)
@@ -131,7 +133,7 @@ async def test_a_policy_remedy_isolates_no_further_pod(podwire_cluster: Cluster)
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave")
 async def test_dns_stays_closed_to_a_pod_that_a_policy_excludes(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(pod("other", "node-0", "nicolaka/netshoot", **IDLE))
+    await cluster.apply(pod("other", "node-0", image="nicolaka/netshoot", command=SLEEP))
     await set_scene(cluster)
     only_udp = {"ports": [{"port": 53, "protocol": "UDP"}]}
     await cluster.apply(policy("out", "client", "egress", only_udp, {"to": [app("web")]}))
@@ -162,7 +164,7 @@ async def test_a_name_in_a_url_means_what_it_means_to_a_client(podwire_cluster: 
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_a_lookup_over_tcp_has_the_cause_of_diagnose(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    glibc = pod("glibc", "node-0", "debian", **IDLE)
+    glibc = pod("glibc", "node-0", image="debian", command=SLEEP)
     glibc["spec"]["dnsConfig"] = {"options": [{"name": "use-vc"}]}
     await cluster.apply(glibc)
     await set_scene(cluster)
@@ -202,7 +204,7 @@ async def test_unusual_but_valid_states_are_at_most_notes(podwire_cluster: Clust
     silent = [
         policy("for-nightly", "nightly", "egress"),
         policy("isolated", "w3", "egress"),
-        pod("w3", "node-1", "nginx"),
+        pod("w3", "node-1"),
         service("peers", "web", clusterIP="None", ports=[{"port": 1}]),
         service("portless", "web", clusterIP="None", ports=None),
         service("alias", selector=None, type="ExternalName", externalName="db.example.test"),
@@ -225,10 +227,10 @@ async def test_unusual_but_valid_states_are_at_most_notes(podwire_cluster: Clust
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
 async def test_pods_without_a_usable_server(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    agent = pod("agent", "node-0", "busybox", **IDLE)
+    agent = pod("agent", "node-0", image="busybox", command=SLEEP)
     agent["spec"]["hostNetwork"] = True
-    webhook = pod("webhook", "node-0", "quay.io/metallb/controller:v0.15.2")
-    await cluster.apply([agent, webhook, pod("db", "node-0", "mariadb:11")])
+    webhook = pod("webhook", "node-0", image="quay.io/metallb/controller:v0.15.2")
+    await cluster.apply([agent, webhook, pod("db", "node-0", image="mariadb:11")])
     await cluster.apply([service(e, ports=[{"port": 9443}]) for e in ("agent", "webhook")])
     await asyncio.sleep(10)
     remedies = {each.subject.name: each.remedy for each in await cluster.diagnose()}
@@ -242,7 +244,7 @@ async def test_pods_without_a_usable_server(podwire_cluster: Cluster) -> None:
 async def test_a_failing_probe_is_an_effect_of_its_cause(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     probe = {"httpGet": {"port": 80}, "periodSeconds": 1}
-    await cluster.apply([pod("p", "node-1", "nginx", readinessProbe=probe), service("p")])
+    await cluster.apply([pod("p", "node-1", container={"readinessProbe": probe}), service("p")])
     await cluster.wait("service/p", "served")
     address = (await cluster.get("pod/p"))["status"]["podIP"]
     netns = (await evidence_of(cluster)).owners[address].namespace["name"]

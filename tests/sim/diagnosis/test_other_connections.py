@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -29,7 +30,7 @@ async def start_proxy(cluster: Cluster, name: str, locations: str) -> None:
     configuration = {"default.conf": f"server {{ listen 80; {locations} }}"}
     config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
     mounts = [{"name": "conf", "mountPath": "/etc/nginx/conf.d"}]
-    proxy = pod(name, "node-0", "nginx", volumeMounts=mounts)
+    proxy = pod(name, "node-0", container={"volumeMounts": mounts})
     proxy["spec"]["volumes"] = [{"name": "conf", "configMap": {"name": name}}]
     await cluster.apply([config_map | {"data": configuration}, proxy, service(name)])
     await cluster.wait(f"service/{name}", "served")
@@ -104,7 +105,7 @@ async def test_a_flapping_pod_is_the_cause_until_it_stops(podwire_cluster: Clust
     cluster = podwire_cluster
     await set_scene(cluster)
     probe = {"exec": {"command": ["test", "!", "-e", "/tmp/busy"]}, "periodSeconds": 1}
-    api = pod("api", "node-1", "nginx", readinessProbe=probe | {"failureThreshold": 1})
+    api = pod("api", "node-1", container={"readinessProbe": probe | {"failureThreshold": 1}})
     await cluster.apply([api, service("api")])
     await cluster.wait("service/api", "served")
     script = "while true; do sleep 6; touch /tmp/busy; sleep 3; rm /tmp/busy; done"
@@ -132,7 +133,7 @@ async def test_a_flapping_pod_is_the_cause_until_it_stops(podwire_cluster: Clust
 async def test_a_proxy_that_fails_only_sometimes_or_has_given_up(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    second = pod("w2", "node-1", "nginx", "web")
+    second = pod("w2", "node-1", app="web")
     second["metadata"]["labels"]["second"] = "yes"
     await cluster.apply([second, service("all", "web", clusterIP="None")])
     await cluster.wait("pod/w2")
@@ -171,7 +172,9 @@ async def test_earlier_probes_and_injected_faults_do_not_flap(podwire_cluster: C
 async def test_diagnose_follows_the_lost_flows_of_real_clients(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    await cluster.apply(pod("udp", "node-1", "nicolaka/netshoot", command=["nc", "-ukl", "5000"]))
+    await cluster.apply(
+        pod("udp", "node-1", image="nicolaka/netshoot", command=["nc", "-ukl", "5000"])
+    )
     await cluster.wait("pod/udp")
     address = (await cluster.get("pod/udp"))["status"]["podIP"]
     rule = "PREROUTING -t raw -p udp --dport 5000:5001 -j DROP"
@@ -219,7 +222,7 @@ async def test_dropped_calls_show_what_a_pod_depends_on(podwire_cluster: Cluster
     await set_scene(cluster)
     address = (await cluster.get("service/web"))["spec"]["clusterIP"]
     probe = {"exec": {"command": ["curl", "-fsm1", address]}, "periodSeconds": 2}
-    await cluster.apply([pod("api", "node-1", "nginx", readinessProbe=probe), service("api")])
+    await cluster.apply([pod("api", "node-1", container={"readinessProbe": probe}), service("api")])
     await cluster.wait("service/api", "served")
     select = """kubectl patch service web -p '{"spec": {"selector": {"app": "%s"}}}'; sleep 15"""
     await sh(cluster, "node-0", select % "wbe")

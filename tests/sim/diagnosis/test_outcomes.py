@@ -9,7 +9,8 @@ import pytest
 from podwire.emulator.diagnosis.core import causes, flow_plan
 from podwire.emulator.diagnosis.core.flow_plan import planned_flows
 from podwire.emulator.host.control.node import NodeClient
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -57,7 +58,7 @@ async def test_a_sample_has_every_pod_service_and_pair_of_nodes(
     await set_scene(podwire_cluster)
     names = [f"s{number}" for number in range(12)]
     for number, name in enumerate(names):
-        await podwire_cluster.apply([pod(name, f"node-{number % 3}", "nginx"), service(name)])
+        await podwire_cluster.apply([pod(name, f"node-{number % 3}"), service(name)])
     for name in names:
         await podwire_cluster.wait(f"service/{name}", "served")
     evidence = await evidence_of(podwire_cluster)

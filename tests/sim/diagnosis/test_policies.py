@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -140,7 +141,7 @@ async def test_the_closest_rule_is_named(podwire_cluster: Cluster) -> None:
     await expect(cluster, [out], "only to pods with app=db", "w1 has app=web")
 
     await sh(cluster, "node-0", "kubectl create namespace shop")
-    other = pod("other", "node-0", "nginx", "client")
+    other = pod("other", "node-0", app="client")
     other["metadata"]["namespace"] = "shop"
     await cluster.apply(other)
     await cluster.wait("pod/other", namespace="shop")

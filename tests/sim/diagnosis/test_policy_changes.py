@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import pod, set_scene, sh
+from tests.support.builders import pod
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -36,7 +37,7 @@ async def works(cluster: Cluster, client: str) -> bool:
 
 async def start(cluster: Cluster) -> None:
     await set_scene(cluster)
-    await cluster.apply(pod("stranger", "node-0", "nginx"))
+    await cluster.apply(pod("stranger", "node-0"))
     await cluster.wait("pod/stranger")
     await cluster.apply(policy("default-deny", {}))
 

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.kube.client.resource import PODS
-from tests.support.cluster.diagnosis import pod, set_scene, sh
+from tests.support.builders import pod
+from tests.support.cluster.diagnosis import set_scene, sh
 from tests.support.diagnosis.path_rules import violations
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ async def with_bystanders(cluster: Cluster) -> dict[str, list[str]]:
     """Start ``client``, ``w1`` and a further pod on each node; return their addresses."""
     await set_scene(cluster)
     for node in cluster.nodes:
-        await cluster.apply(pod(f"on-{node}", node, "nginx"))
+        await cluster.apply(pod(f"on-{node}", node))
     for node in cluster.nodes:
         await cluster.wait(f"pod/on-{node}")
     return await pod_addresses(cluster)

@@ -9,7 +9,8 @@ import pytest
 
 from podwire import Cluster, run
 from podwire.emulator.base.errors import UsageError
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -76,7 +77,7 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
     await sh(cluster, "client", "echo nameserver 10.3.0.53 > /etc/resolv.conf")
     assert "does not resolve" in (await failing(cluster, "client", "many:80")).reason
 
-    await cluster.apply(pod("other", "node-2", "redis", "many"))
+    await cluster.apply(pod("other", "node-2", image="redis", app="many"))
     await cluster.wait("pod/other")
     await cluster.wait("service/many", "served")
     assert "5 of 6 endpoints" in (await failing(cluster, "node-0", "many:80")).text

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.sim.diagnosis.test_datapath import Fault, apply_remedy, check
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -96,7 +97,7 @@ async def test_foreign_state_is_blamed_only_for_what_policies_allow(
 ) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    other = pod("other", "node-0", "busybox", command=["sleep", "9999"])
+    other = pod("other", "node-0", image="busybox", command=["sleep", "9999"])
     await cluster.apply([other, policy("client")])
     await cluster.wait("pod/other")
     await sh(cluster, "node-0", "ip route add blackhole 192.0.2.0/24; ip link set eth0 mtu 9000")
@@ -125,7 +126,9 @@ async def test_flushed_policy_rules_and_a_failing_probe(podwire_cluster: Cluster
     cluster = podwire_cluster
     await set_scene(cluster)
     probe = {"httpGet": {"port": 80}, "periodSeconds": 1}
-    await cluster.apply([pod("ready", "node-1", "nginx", readinessProbe=probe), service("ready")])
+    await cluster.apply(
+        [pod("ready", "node-1", container={"readinessProbe": probe}), service("ready")]
+    )
     await cluster.apply(policy("client"))
     await cluster.wait("service/ready", "served")
     for script, target, fact in (

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.judge.commands import commands_in
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -25,7 +26,9 @@ def server(name: str, directive: str) -> list[dict[str, Any]]:
     """Return an nginx that responds to every request in one way, and its Service."""
     data = {"default.conf": f"server {{ listen 80; {directive}; }}"}
     made = pod(
-        name, "node-1", "nginx", volumeMounts=[{"name": "c", "mountPath": "/etc/nginx/conf.d"}]
+        name,
+        "node-1",
+        container={"volumeMounts": [{"name": "c", "mountPath": "/etc/nginx/conf.d"}]},
     )
     made["spec"]["volumes"] = [{"name": "c", "configMap": {"name": name}}]
     files = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}

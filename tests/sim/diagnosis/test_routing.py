@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 import podwire
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster, Finding
@@ -129,7 +130,7 @@ def test_an_exhausted_pod_subnet(tmp_path: Path) -> None:
         network = {"type": "flannel", "subnetLen": 29}
         async with cluster_of(tmp_path, network=network, nodes=2) as cluster:
             for number in range(7):
-                await cluster.apply(pod(f"p{number}", "node-1", "nginx"))
+                await cluster.apply(pod(f"p{number}", "node-1"))
             await asyncio.sleep(5)
             full = await only_finding(cluster, "node-1's subnet", "/29 has no free address")
             assert "/29 has no free address" in (await cluster.trace("node-0", "p6:80")).cause

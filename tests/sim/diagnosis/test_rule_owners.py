@@ -10,7 +10,8 @@ import pytest
 
 from podwire import FindingKind
 from tests.sim.diagnosis.test_datapath import SETTLE_S, Fault, check
-from tests.support.cluster.diagnosis import service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster

@@ -10,7 +10,8 @@ import pytest
 
 import podwire
 from podwire import Cluster
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Finding, Trace
@@ -28,7 +29,7 @@ def balancer(ip: str) -> dict[str, Any]:
 
 def backend(image: str = "nginx", spec: Any = None, **container: Any) -> list[dict[str, Any]]:
     """The pod ``p`` on node-2, and the Service ``s`` for it."""
-    made = pod("p", "node-2", image, "s", **container)
+    made = pod("p", "node-2", image=image, app="s", container=container)
     made["spec"] |= spec or {}
     return [made, service("s")]
 
@@ -152,7 +153,7 @@ CASES = {
         "alias of db.example.test",
     ),
     "mixed-endpoints": Case(
-        [pod("m2", "node-2", "redis", "web")],
+        [pod("m2", "node-2", image="redis", app="web")],
         ("1 of 2 endpoints", "m2 listens on 6379"),
         "kubectl label pod m2 app-",
         "web:80",
@@ -324,7 +325,7 @@ async def test_kube_proxy_is_down(podwire_cluster: Cluster, change: str) -> None
             await add_service(cluster)
             target, facts = "s:80", ["no rule for Service s"]
         else:
-            await cluster.apply(pod("w2", "node-1", "nginx", "web"))
+            await cluster.apply(pod("w2", "node-1", app="web"))
             await cluster.delete("pod/w1")
             await cluster.wait("pod/w1", "delete")
             target, facts = "web:80", ["still sends", old, "former endpoint"]
@@ -387,12 +388,12 @@ async def test_only_a_404_of_the_controller_has_a_cause(podwire_cluster: Cluster
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_starting_and_finished_pods_are_not_reported(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    done = pod("done", "node-0", "busybox", command=["true"])
-    half = pod("half", "node-0", "busybox", command=["true"])
+    done = pod("done", "node-0", image="busybox", command=["true"])
+    half = pod("half", "node-0", image="busybox", command=["true"])
     half["spec"]["containers"].append({"name": "other", "image": "nginx"})
     for each in (done, half):
         each["spec"]["restartPolicy"] = "Never"
-    slow = pod("slow", "node-1", "nginx", startupProbe={"tcpSocket": {"port": 81}})
+    slow = pod("slow", "node-1", container={"startupProbe": {"tcpSocket": {"port": 81}}})
     await cluster.apply([done, half, slow, deployment(2), service("s")])
     for _ in range(4):
         assert await cluster.diagnose() == []
@@ -403,7 +404,7 @@ async def test_starting_and_finished_pods_are_not_reported(podwire_cluster: Clus
 async def test_pods_that_restart_with_their_node_do_not_crash(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     probe = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 5}
-    await cluster.apply(pod("web", "node-1", "nginx", readinessProbe=probe))
+    await cluster.apply(pod("web", "node-1", container={"readinessProbe": probe}))
     for _ in range(2):
         await cluster.wait("pod/web")
         async with cluster.crash("node-1"):

@@ -10,7 +10,8 @@ import yaml
 
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import EVENTS
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -98,7 +99,7 @@ async def test_a_trace_names_the_tier_the_rule_and_what_it_overrides(
 async def test_the_own_address_and_the_host_network_are_exempt(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    host = pod("host", "node-0", "nginx")
+    host = pod("host", "node-0")
     host["spec"]["hostNetwork"] = True
     await cluster.apply(host)
     await cluster.apply(service("host"))

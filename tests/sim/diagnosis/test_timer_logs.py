@@ -10,7 +10,7 @@ import pytest
 
 import podwire
 from podwire.emulator.base.silence import MAX_NAMED, Countdown, SilenceLog
-from tests.support.cluster.diagnosis import pod
+from tests.support.builders import pod
 
 GRACE = (r"node-2 silent; node grace period expires in (\d+) s", "node NotReady: node-2")
 TIMERS = {
@@ -32,7 +32,7 @@ def test_the_logged_timer_expires_when_announced(
 
     async def main() -> None:
         async with podwire.Cluster(nodes=3, network=network, dns=False, time="virtual") as cluster:
-            await cluster.apply(pod("web", "node-2", "nginx"))
+            await cluster.apply(pod("web", "node-2"))
             await cluster.wait("pod/web")
             # The loggers of a simulation have no common parent, and are disabled.
             with monkeypatch.context() as patch:

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.judge.commands import Terminal, commands_in
-from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -54,7 +55,7 @@ async def address(cluster: Cluster, name: str, field: str = "podIP") -> str:
 async def test_a_target_port_that_no_policy_admits(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
-    await cluster.apply(pod("stranger", "node-0", "nginx"))
+    await cluster.apply(pod("stranger", "node-0"))
     await cluster.wait("pod/stranger")
     await admit_client(cluster, 80)
     await run(cluster, f"{set_target_port(8099)}; kubectl label service web seen=yes")

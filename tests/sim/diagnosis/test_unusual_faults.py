@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.sim.diagnosis.test_datapath import Fault, check, names_in
-from tests.support.cluster.diagnosis import evidence_of, service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster

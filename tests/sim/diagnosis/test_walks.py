@@ -19,7 +19,8 @@ from podwire.emulator.host.sockets.control import ControlClient
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.stack.kernel import Kernel
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,7 +58,9 @@ async def failures(cluster: Cluster, flows: Sequence[Flow]) -> list[Failure]:
 
 async def start(cluster: Cluster) -> tuple[dict[str, str], list[Flow]]:
     """Return the addresses of the scene, and flows that work."""
-    await cluster.apply(pod("near", "node-1", "nicolaka/netshoot", command=["sleep", "infinity"]))
+    await cluster.apply(
+        pod("near", "node-1", image="nicolaka/netshoot", command=["sleep", "infinity"])
+    )
     await cluster.apply(service("open", "web", type="NodePort", ports=[NODE_PORT]))
     await set_scene(cluster)
     await asyncio.sleep(5)
@@ -209,7 +212,7 @@ async def test_walks_change_nothing(podwire_cluster: Cluster, name: str) -> None
 async def test_every_endpoint_has_its_share(podwire_cluster: Cluster, name: str) -> None:
     cluster = podwire_cluster
     for each in ("w2", "w3", "w4"):
-        await cluster.apply(pod(each, "node-0", "nginx", "web"))
+        await cluster.apply(pod(each, "node-0", app="web"))
     ips, flows = await start(cluster)
     for count, each in enumerate(("w3", "w1", "w4"), 1):
         await sh(cluster, "node-0", f"iptables -I FORWARD -d {ips[each]} -j DROP")
@@ -281,7 +284,7 @@ async def test_shared_walks_find_the_same_failures(
 ) -> None:
     cluster, rng = podwire_cluster, random.Random(0)
     for node in cluster.nodes:
-        await cluster.apply(pod(f"on-{node}", node, "nginx"))
+        await cluster.apply(pod(f"on-{node}", node))
     ips, _ = await start(cluster)
     ips["client"], ips["w1"], ips["near"] = (ips[f"on-node-{n}"] for n in range(3))
     pairs = permutations(cluster.nodes, 2)

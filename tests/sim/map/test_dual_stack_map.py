@@ -16,7 +16,7 @@ from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.scene import draw
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import Snapshot, View
-from tests.support.cluster.diagnosis import pod, service
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -29,9 +29,9 @@ async def test_the_picture_of_an_ipv6_trace_has_ipv6_addresses_and_devices(
 ) -> None:
     cluster = podwire_cluster
     api, machines = cluster._api.client, cluster._machines
-    await cluster.apply(pod("w1", "node-1", "nginx", "web"))
+    await cluster.apply(pod("w1", "node-1", app="web"))
     await cluster.apply(service("web", ipFamilyPolicy="RequireDualStack"))
-    await cluster.apply(pod("client", "node-0", "nginx"))
+    await cluster.apply(pod("client", "node-0"))
     await cluster.wait("pod/client")
     web = await cluster.wait("service/web", "served")
     ipv4, ipv6 = web["spec"]["clusterIPs"]

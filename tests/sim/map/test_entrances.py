@@ -9,7 +9,8 @@ import pytest
 
 from podwire.emulator.map.core.frame import Observation, frame_of
 from podwire.emulator.map.core.snapshot import FULL_SIZE
-from tests.support.cluster.diagnosis import pod, service, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import sh
 from tests.support.map_geometry import arrows_of, problems, shapes_of
 from tests.support.map_scenarios import VIEW, observe
 from tests.support.map_sizes import LESSON_PANES
@@ -65,14 +66,14 @@ async def test_requests_arrive_at_the_entrance_and_leave_it(
     podwire_cluster: Cluster, manifest: str, entrance: str, title: str
 ) -> None:
     cluster = podwire_cluster
-    for each in (pod("w1", "node-1", "nginx", "web"), service("web"), manifest):
+    for each in (pod("w1", "node-1", app="web"), service("web"), manifest):
         await cluster.apply(each)
     address = await sh(cluster, "node-0", f"until {ADDRESSES[manifest]} | grep .; do sleep 1; done")
     request = f"curl -fs -m 1 -o /dev/null -H 'Host: shop.example' http://{address.strip()}"
     # The client is ready once its first request has succeeded.
     script = f"until {request}; do sleep 1; done; touch /tmp/ok"
     script += f"; while :; do {request}; sleep 0.5; done"
-    client = pod("client", "node-0", "curlimages/curl", command=["sh", "-c", script])
+    client = pod("client", "node-0", image="curlimages/curl", command=["sh", "-c", script])
     client["spec"]["containers"][0]["readinessProbe"] = {"exec": {"command": ["cat", "/tmp/ok"]}}
     await cluster.apply(client)
     await cluster.wait("pod/client")

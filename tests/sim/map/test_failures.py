@@ -9,7 +9,8 @@ import pytest
 
 from tests.sim.diagnosis.test_addons import GATEWAY_API, causes, define, put
 from tests.sim.map.test_live import texts, watching
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import Scenario, observe
 
@@ -27,12 +28,14 @@ async def flow_labels(cluster: Cluster) -> set[str]:
 async def test_a_flow_without_replies_is_red_until_they_return(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     admin = {"capabilities": {"add": ["NET_ADMIN"]}}
-    await cluster.apply(pod("w1", "node-1", "nginx", "web", securityContext=admin))
+    await cluster.apply(pod("w1", "node-1", app="web", container={"securityContext": admin}))
     await cluster.apply(service("web"))
     await cluster.wait("service/web", "served")
     await asyncio.sleep(10)  # of virtual time, for cluster DNS to start
     loop = "while true; do curl -s -m 0.5 -o /dev/null http://web; sleep 0.2; done"
-    await cluster.apply(pod("caller", "node-0", "curlimages/curl", command=["sh", "-c", loop]))
+    await cluster.apply(
+        pod("caller", "node-0", image="curlimages/curl", command=["sh", "-c", loop])
+    )
     await cluster.wait("pod/caller")
     assert {each[-3:] for each in await flow_labels(cluster)} == {"B/s"}
 
@@ -60,7 +63,9 @@ async def test_refused_and_abandoned_requests_fail_but_uploads_do_not(
     web = (await cluster.get("service/web"))["spec"]["clusterIP"]
     # Port 81 reads to the end and closes, and port 83 is closed.
     servers = "nc -lk 81 >/dev/null"
-    await cluster.apply(pod("sink", "node-1", "nicolaka/netshoot", command=["sh", "-c", servers]))
+    await cluster.apply(
+        pod("sink", "node-1", image="nicolaka/netshoot", command=["sh", "-c", servers])
+    )
     sink = (await cluster.wait("pod/sink"))["status"]["podIP"]
     clients = (
         f"curl -s -m 4 {web}",
@@ -69,7 +74,7 @@ async def test_refused_and_abandoned_requests_fail_but_uploads_do_not(
     )
     loops = "".join(f"while true; do {each} >/dev/null; sleep 1; done & " for each in clients)
     command = ["sh", "-c", f"{loops}wait"]
-    await cluster.apply(pod("caller", "node-0", "nicolaka/netshoot", command=command))
+    await cluster.apply(pod("caller", "node-0", image="nicolaka/netshoot", command=command))
     await cluster.wait("pod/caller")
 
     async def failures() -> tuple[dict[int, tuple[bool, bool]], str]:

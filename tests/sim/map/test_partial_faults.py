@@ -11,7 +11,8 @@ from podwire.emulator.map.core.snapshot import View
 from podwire.emulator.map.live import LINGER_S
 from tests.sim.diagnosis.test_routing import only_finding, repair
 from tests.sim.map.test_live import map_of, texts, watching
-from tests.support.cluster.diagnosis import service, set_scene, sh
+from tests.support.builders import service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster

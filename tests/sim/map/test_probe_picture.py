@@ -23,7 +23,8 @@ from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import Snapshot, View
-from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+from tests.support.builders import pod, service
+from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -61,7 +62,7 @@ def cases() -> dict[str, Case]:
                 found[name] = Case(traced, Snapshot(evidence))
 
             await cluster.apply(service("empty"))
-            await cluster.apply(pod("nowhere", "node-9", "nginx"))
+            await cluster.apply(pod("nowhere", "node-9"))
             await set_scene(cluster)
             await add("unsent", "nowhere", "w1")
             await add("delivered", "client", "web:80")

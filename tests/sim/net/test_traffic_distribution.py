@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,14 +21,9 @@ AUTO = {"service.kubernetes.io/topology-mode": "Auto"}
 CONNECTIONS = 25
 
 
-def pod(name: str, node: str) -> dict[str, Any]:
-    container = {"name": "main", "image": "registry.k8s.io/e2e-test-images/agnhost:2.53"}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": "web"}},
-        "spec": {"nodeName": node, "containers": [container | {"args": ["serve-hostname"]}]},
-    }
+def backend(name: str, node: str) -> dict[str, Any]:
+    image = "registry.k8s.io/e2e-test-images/agnhost:2.53"
+    return pod(name, node, image=image, args=["serve-hostname"], app="web")
 
 
 def labelled(node: str, zone: str, *roles: str) -> dict[str, Any]:
@@ -58,7 +54,7 @@ async def scenario(file: Path) -> None:
             return found
 
         await cluster.apply([labelled(A1, "a"), labelled(A2, "a"), labelled(B1, "b")])
-        await cluster.apply([pod("p", A1), pod("q", B1), pod("r", B1)])
+        await cluster.apply([backend("p", A1), backend("q", B1), backend("r", B1)])
         for name in "pqr":
             await cluster.wait(f"pod/{name}")
         assert await receivers({}, trafficDistribution="PreferSameZone") == ["p", "p", "qr"]
@@ -70,7 +66,7 @@ async def scenario(file: Path) -> None:
         await cluster.apply(labelled(A2, "a", "node-role.kubernetes.io/control-plane"))
         assert await receivers(AUTO, trafficDistribution="PreferSameZone") == ["pqr"] * 3
         await cluster.delete("pod/r")
-        await cluster.apply(pod("s", A2))
+        await cluster.apply(backend("s", A2))
         await cluster.wait("pod/s")
         assert await receivers({}, trafficDistribution="PreferSameNode") == ["p", "s", "q"]
         # A node without a pod falls back to its zone, and a zone without one to all pods.

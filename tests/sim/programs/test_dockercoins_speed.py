@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.support.builders import service
+
 if TYPE_CHECKING:
     import podwire
 
@@ -35,22 +37,13 @@ spec:
 """
 
 
-def service(name: str) -> str:
-    return f"""
-apiVersion: v1
-kind: Service
-metadata: {{name: {name}}}
-spec: {{selector: {{app: {name}}}, ports: [{{port: {PARTS[name][1]}}}]}}
-"""
-
-
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", seed=7, nodes=1)
 async def test_more_workers_increase_throughput_until_rng_is_saturated(
     podwire_cluster: podwire.Cluster,
 ) -> None:
     cluster = podwire_cluster
-    await cluster.apply("---".join(service(name) for name in PARTS))
+    await cluster.apply([service(name, port=port) for name, (_, port) in PARTS.items()])
     await cluster.apply("---".join(workload("Deployment", name) for name in PARTS))
     for name in PARTS:
         await cluster.wait(f"deployment/{name}")

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
+
+from tests.support.builders import SLEEP, pod, service
 
 if TYPE_CHECKING:
     from podwire import Cluster
 
 AGNHOST = "registry.k8s.io/e2e-test-images/agnhost:2.39"
-SLEEP = {"command": ["sleep", "86400"]}
+PORTS = [{"name": f"p{port}", "port": port} for port in (80, 6379, 8000, 8080)]
+DUAL_STACK = {"ports": PORTS, "ipFamilyPolicy": "RequireDualStack"}
 SERVERS = [
     {"name": "nginx", "image": "nginx"},
     {"name": "netexec", "image": AGNHOST, "args": ["netexec"]},
@@ -29,37 +32,16 @@ http { server {
 """
 
 
-def pod(name: str, *containers: dict[str, Any]) -> dict[str, Any]:
-    meta = {"name": name, "labels": {"app": name}}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": meta,
-        "spec": {"containers": [*containers]},
-    }
-
-
-def service(name: str, **spec: Any) -> dict[str, Any]:
-    ports = [{"name": f"p{port}", "port": port} for port in (80, 6379, 8000, 8080)]
-    spec = {
-        "selector": {"app": "web"},
-        "ports": ports,
-        "ipFamilyPolicy": "RequireDualStack",
-        **spec,
-    }
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
-
-
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=1, ip_family="dual")
 async def test_servers_clients_and_names(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(pod("web", *SERVERS))
-    await cluster.apply(service("web"))
-    await cluster.apply(service("each", clusterIP="None"))
+    await cluster.apply(pod("web", containers=[*SERVERS]))
+    await cluster.apply(service("web", **DUAL_STACK))
+    await cluster.apply(service("each", "web", clusterIP="None", **DUAL_STACK))
     clients = {"glibc": "nginx", "musl": "nicolaka/netshoot", "busybox": "busybox", "go": AGNHOST}
     for name, image in clients.items():
-        await cluster.apply(pod(name, {"name": "c", "image": image, **SLEEP}))
+        await cluster.apply(pod(name, image=image, command=SLEEP))
     for name in ("web", *clients):
         await cluster.wait(f"pod/{name}")
 

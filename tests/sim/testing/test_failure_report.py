@@ -10,6 +10,7 @@ import pytest
 
 import podwire
 from podwire.emulator.testing.report import begin, sections
+from tests.support.builders import pod
 
 TIMELINE = "recent events and fault timeline"
 POLICY = {
@@ -20,10 +21,8 @@ POLICY = {
 }
 
 
-def pod(name: str, script: str) -> dict[str, Any]:
-    container = {"name": "main", "image": "busybox", "command": ["sh", "-c", script]}
-    spec = {"containers": [container], "nodeName": "node-0"}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+def script_pod(name: str, script: str) -> dict[str, Any]:
+    return pod(name, "node-0", image="busybox", command=["sh", "-c", script], labels={})
 
 
 async def prices(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -93,8 +92,10 @@ def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:
 
 def test_logs_and_restarts_of_crashing_containers() -> None:
     async def test(cluster: podwire.Cluster) -> None:
-        await cluster.apply(pod("loop", "seq 30; echo no database; exit 3"))
-        await cluster.apply(pod("slow", "echo started; sleep 20; echo out of memory; exit 4"))
+        await cluster.apply(script_pod("loop", "seq 30; echo no database; exit 3"))
+        await cluster.apply(
+            script_pod("slow", "echo started; sleep 20; echo out of memory; exit 4")
+        )
         await asyncio.sleep(25)
 
     found = report_of(test)
@@ -144,7 +145,7 @@ def test_the_log_of_served_code_outlives_its_pod_and_a_hung_api_server() -> None
 
 def test_a_shared_cluster_forgets_earlier_tests() -> None:
     async def test(cluster: podwire.Cluster) -> None:
-        await cluster.apply([POLICY, pod("loop", "exit 3")])
+        await cluster.apply([POLICY, script_pod("loop", "exit 3")])
         await request_prices(cluster)
         await cluster.delete("pod/loop")
         async with cluster.cut("node-0"):

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents import networks
+from tests.support.builders import SLEEP, pod
 
 if TYPE_CHECKING:
     from podwire import Cluster
-
-
-def pod(name: str, node: str) -> dict[str, Any]:
-    container = {"name": "main", "image": "busybox", "command": ["sleep", "9999"]}
-    spec = {"nodeName": node, "containers": [container]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
 async def sh(cluster: Cluster, script: str, node: str = "node-1") -> str:
@@ -25,7 +20,7 @@ async def sh(cluster: Cluster, script: str, node: str = "node-1") -> str:
 
 async def start(cluster: Cluster, name: str = "web") -> str:
     """Start a pod on node-1, and return its address."""
-    await cluster.apply(pod(name, "node-1"))
+    await cluster.apply(pod(name, "node-1", image="busybox", command=SLEEP))
     await cluster.wait(f"pod/{name}")
     return (await cluster.get(f"pod/{name}"))["status"]["podIP"]
 

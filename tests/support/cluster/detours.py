@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from tests.support.cluster.diagnosis import CONVERGENCE_S, evidence_of, pod
+from tests.support.builders import pod
+from tests.support.cluster.diagnosis import CONVERGENCE_S, evidence_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
 
 async def start_ends(cluster: Cluster, far: str) -> str:
     """Start the pod ``client`` on node-0 and ``web`` on ``far``; return the address of ``web``."""
-    client = pod("client", "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
-    await cluster.apply([client, pod("web", far, "nginx")])
+    client = pod("client", "node-0", image="nicolaka/netshoot", command=["sleep", "infinity"])
+    await cluster.apply([client, pod("web", far)])
     await cluster.wait("pod/client")
     return str((await cluster.wait("pod/web"))["status"]["podIP"])
 

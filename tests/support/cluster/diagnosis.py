@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.kube.client.resource import PODS
+from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -15,33 +16,13 @@ if TYPE_CHECKING:
 CONVERGENCE_S = 120
 
 
-def pod(name: str, node: str, image: str, app: str = "", **container: Any) -> dict[str, Any]:
-    """A pod with the label ``app``, which defaults to its name."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": app or name}},
-        "spec": {"nodeName": node, "containers": [{"name": "main", "image": image, **container}]},
-    }
-
-
-def service(name: str, app: str = "", **spec: Any) -> dict[str, Any]:
-    """A Service on port 80 for the pods with the label ``app``, which defaults to its name."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": name},
-        "spec": {"selector": {"app": app or name}, "ports": [{"port": 80}], **spec},
-    }
-
-
 async def set_scene(cluster: Cluster, *, is_routable: bool = True) -> None:
     """Start the pod ``client`` on node-0, and ``w1`` on node-1 behind the Service ``web``.
 
     Waits for the routes between the nodes, unless the cluster's settings allow none.
     """
-    client = pod("client", "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
-    for each in (client, pod("w1", "node-1", "nginx", "web"), service("web")):
+    client = pod("client", "node-0", image="nicolaka/netshoot", command=["sleep", "infinity"])
+    for each in (client, pod("w1", "node-1", app="web"), service("web")):
         await cluster.apply(each)
     for name in ("pod/client", "pod/w1"):
         await cluster.wait(name)
