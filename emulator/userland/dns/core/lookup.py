@@ -6,6 +6,7 @@ glibc and musl differ in search order, in when the search stops, and in their er
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -42,6 +43,9 @@ _TEXTS: Final = {
 # The server's own queries have no client.
 NO_CLIENT: Final = Client("", 0, "udp")
 _FOUND_OUT: Final = (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
+# A name of such labels, within the length of RFC 1035, has nothing that a parser could reject.
+_PLAIN_NAME: Final = re.compile(r"([\w-]{1,63}\.)*[\w-]{0,63}", re.ASCII)
+_MAX_NAME_LENGTH: Final = 253
 
 
 class Sending(enum.Enum):
@@ -90,10 +94,8 @@ def addresses(
 
     A ``version`` of 4 or 6 is getaddrinfo's family, which sends only one query.
     """
-    try:
-        dns.name.from_text(name)
-    except dns.exception.DNSException:
-        raise LookupFailedError(EAI_NONAME, libc) from None
+    if not _is_valid(name):
+        raise LookupFailedError(EAI_NONAME, libc)
     if not config.nameservers:
         raise LookupFailedError(EAI_AGAIN, libc)
     error = EAI_NONAME
@@ -117,13 +119,22 @@ def addresses(
     raise LookupFailedError(error, libc)
 
 
+def _is_valid(name: str) -> bool:
+    """Return whether a query can have this name; only an unusual one needs the slow parser."""
+    if len(name) <= _MAX_NAME_LENGTH and _PLAIN_NAME.fullmatch(name):
+        return True
+    try:
+        dns.name.from_text(name)
+    except dns.exception.DNSException:
+        return False
+    return True
+
+
 def _query(
     name: str, kinds: tuple[int, ...], config: ResolvConf, libc: str, rng: random.Random
 ) -> Generator[Round, list[Reply | None], tuple[list[str], int]]:
     """Ask for the records of one complete name, server after server, attempt after attempt."""
-    try:
-        dns.name.from_text(name)
-    except dns.exception.DNSException:
+    if not _is_valid(name):
         return [], EAI_NONAME
     questions = tuple(
         Request(name.lower(), name, int(kind), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))

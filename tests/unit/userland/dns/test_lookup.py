@@ -147,3 +147,21 @@ def test_invalid_names_are_not_queried(name: str) -> None:
 def test_no_name_server() -> None:
     with pytest.raises(LookupFailedError, match="Temporary failure"):
         look_up("web", Zone({}), conf="")
+
+
+@pytest.mark.parametrize(
+    ("name", "is_valid"),
+    [
+        pytest.param("a" * 63, True, id="longest label"),
+        pytest.param("a" * 64, False, id="longer label"),
+        pytest.param("a" * 64 + ".test", False, id="longer first label"),
+        pytest.param("a." * 126 + "a", True, id="longest name"),
+        pytest.param("a." * 126 + "aa", False, id="longer name"),
+        pytest.param("a..test", False, id="empty label"),
+        pytest.param("*.test", True, id="unusual character"),
+    ],
+)
+def test_only_a_valid_name_is_queried(name: str, is_valid: bool) -> None:
+    zone = Zone({})
+    error_of(name, zone, "glibc")
+    assert bool(zone.tried) is is_valid
