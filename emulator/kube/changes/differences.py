@@ -22,6 +22,7 @@ MAX_VALUE_CHARACTERS: Final = 100
 # Users think of these maps as always present, and of each entry as one setting.
 MAPS: Final = frozenset(("labels", "annotations", "data", "binaryData"))
 _PLAIN_KEY: Final = re.compile(r"[\w-]+")
+_canonical: Final = json.JSONEncoder(sort_keys=True).encode
 
 
 class Difference(NamedTuple):
@@ -121,11 +122,9 @@ def changed_ranges(before: Sequence[Any], after: Sequence[Any]) -> list[tuple[ra
 
 def is_same(first: Any, second: Any) -> bool:
     """Return whether two JSON values are equal; unlike for Python, ``true`` is not 1."""
-    return bool(first == second) and _canonical(first) == _canonical(second)
-
-
-def _canonical(value: Any) -> str:
-    return json.dumps(value, sort_keys=True)
+    if first != second:
+        return False
+    return first is second or _canonical(first) == _canonical(second)
 
 
 def is_text(value: Any) -> bool:
