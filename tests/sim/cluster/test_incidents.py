@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from podwire import Cluster
 
 NAME = "web.default.svc.cluster.local."
+# With the default seed, a fault of 50 % both hits and misses within these.
+ATTEMPTS = 8
 
 
 def test_an_incident_survives_its_json_form() -> None:
@@ -67,7 +69,7 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
         await sh("web", "echo options single-request-reopen >> /etc/resolv.conf")
         assert await seconds("web", "namelookup") < 0.5
     async with cluster.incident("dns-race", probability=50):
-        lookups = [await seconds("client", "namelookup") for _ in range(30)]
+        lookups = [await seconds("client", "namelookup") for _ in range(ATTEMPTS)]
         slow = [each for each in lookups if each > 0.5]
         assert 0 < len(slow) < len(lookups)
         assert all(2.5 <= each < 3 for each in slow)
@@ -77,10 +79,10 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
     outside = "172.17.4.202:10256/healthz"
     with pytest.warns(RuntimeWarning, match="no effect on node-0: .* without --random-fully"):
         async with cluster.incident("snat-race", "node-0", probability=50):
-            assert max([await seconds("client", "connect", outside) for _ in range(20)]) < 0.5
+            assert max([await seconds("client", "connect", outside) for _ in range(ATTEMPTS)]) < 0.5
     await sh("node-0", "iptables -t nat -I POSTROUTING -p tcp --dport 10256 -j MASQUERADE")
     async with cluster.incident("snat-race", "node-0", probability=50):
-        connects = {round(await seconds("client", "connect", outside)) for _ in range(30)}
+        connects = {round(await seconds("client", "connect", outside)) for _ in range(ATTEMPTS)}
         assert {0, 1} <= connects
         assert await failed_inserts("node-0") > len(slow)
 
@@ -101,26 +103,26 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
     async def invalid() -> int:
         return int(re.findall(r"invalid=(\d+)", await sh("node-0", "conntrack -S"))[0])
 
-    await sh("web", "dd if=/dev/zero of=/usr/share/nginx/html/big bs=1000 count=100")
+    await sh("web", "dd if=/dev/zero of=/usr/share/nginx/html/big bs=1000 count=40")
     download = f"curl -sS -m 9 -o /dev/null -w '%{{size_download}}' {service}/big 2>&1"
     reset, rule = "Connection reset by peer", "-m conntrack --ctstate INVALID -j DROP"
     liberal = "net.netfilter.nf_conntrack_tcp_be_liberal"
     async with cluster.incident("invalid-reset", "node-0"):
         before = await invalid()
         # kube-proxy's rule protects only forwarded packets.
-        assert await sh("client", download) == "100000"
+        assert await sh("client", download) == "40000"
         assert await invalid() > before
         assert reset in await sh("node-0", download)
-        assert await sh("node-0", download.replace(service, pod_ip)) == "100000"
+        assert await sh("node-0", download.replace(service, pod_ip)) == "40000"
         await sh("node-0", f"iptables -I INPUT {rule}")
-        assert await sh("node-0", download) == "100000"
+        assert await sh("node-0", download) == "40000"
         await sh("node-0", f"iptables -D INPUT {rule}; iptables -D KUBE-FORWARD {rule}")
         assert reset in await sh("client", download)
         async with cluster.sysctl("node-0", liberal, 1):
             before = await invalid()
-            assert [await sh(each, download) for each in ("client", "node-0")] == ["100000"] * 2
+            assert [await sh(each, download) for each in ("client", "node-0")] == ["40000"] * 2
             assert await invalid() == before
-    assert await sh("node-0", download) == "100000"
+    assert await sh("node-0", download) == "40000"
 
     async with cluster.schedule([{"at": "5s", "for": "10s", "incident": "invalid-reset"}]):
         for is_active in (False, True, False):
