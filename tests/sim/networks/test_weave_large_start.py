@@ -79,6 +79,10 @@ def test_the_collector_rejoins_after_a_crash_without_the_barrier(racks: int) -> 
     podwire.run(main, time="virtual", seed=2)
 
 
+@pytest.mark.thorough(
+    repeats="tests/sim/networks/test_weave_joining.py"
+    "::test_the_last_node_requests_addresses_from_the_same_peer"
+)
 def test_nodes_that_join_in_order_get_the_same_addresses_in_every_run(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     network = "{type: weave, joining: inOrder, seed: 25}"
