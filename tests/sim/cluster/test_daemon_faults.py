@@ -8,7 +8,8 @@ import pytest
 
 from podwire import Cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
-from tests.support.cluster.daemon_faults import fail_every_daemon, pod, reaches, sh, start
+from tests.support.builders import SLEEP, pod
+from tests.support.cluster.daemon_faults import fail_every_daemon, reaches, sh, start
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +50,7 @@ async def test_containers_outlive_the_kubelet(podwire_cluster: Cluster) -> None:
     web = await start(cluster)
     async with cluster.crash("node-1/kubelet"):
         assert await sh(cluster, "systemctl is-active kubelet; echo $?") == "failed\n3\n"
-        await cluster.apply(pod("late", "node-1"))
+        await cluster.apply(pod("late", "node-1", image="busybox", command=SLEEP))
         await asyncio.sleep(70)
         assert await readiness(cluster) == "Unknown"
         assert (await cluster.get("pod/late"))["status"]["phase"] == "Pending"
@@ -72,7 +73,8 @@ async def test_containers_outlive_the_kubelet(podwire_cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_stopped_kubelet_neither_probes_nor_restarts(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    exits, sick = pod("exits", "node-1"), pod("sick", "node-1")
+    exits = pod("exits", "node-1", image="busybox", command=SLEEP)
+    sick = pod("sick", "node-1", image="busybox", command=SLEEP)
     exits["spec"]["containers"][0]["command"] = ["sh", "-c", "echo run; sleep 20"]
     probe = {"exec": {"command": ["false"]}, "initialDelaySeconds": 10, "failureThreshold": 1}
     sick["spec"]["containers"][0]["livenessProbe"] = probe
@@ -228,7 +230,7 @@ async def test_weave_restarts_with_its_addresses_and_rules(podwire_cluster: Clus
     assert await reaches(cluster, web)
     assert "connected: " in await sh(cluster, "journalctl -u weave")
     async with cluster.crash("node-1/weave"):
-        await cluster.apply(pod("late", "node-1"))
+        await cluster.apply(pod("late", "node-1", image="busybox", command=SLEEP))
         await asyncio.sleep(5)
         assert not (await cluster.get("pod/late"))["status"].get("podIP")
     await cluster.wait("pod/late")
