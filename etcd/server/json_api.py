@@ -13,12 +13,19 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aiohttp import web
-from google.protobuf import message_factory
 
 from podwire.etcd.core.encoding import gojson, jsonpb
 from podwire.etcd.core.encoding.gojson import GoJsonError
 from podwire.etcd.core.errors import TOO_MANY_REQUESTS, Code, EtcdError
-from podwire.etcd.core.pb import rpc_pb2, v3election_pb2, v3lock_pb2
+from podwire.etcd.core.pb import (
+    CLIENT_STREAMS,
+    MESSAGES,
+    SERVER_STREAMS,
+    methods_of,
+    rpc_pb2,
+    v3election_pb2,
+    v3lock_pb2,
+)
 from podwire.etcd.server.auth import Credentials
 from podwire.etcd.server.services import unknown_method
 from podwire.etcd.server.streams import STREAMS
@@ -130,15 +137,13 @@ class _Method(NamedTuple):
 
 
 METHODS: Final[dict[str, _Method]] = {
-    f"/{service.full_name}/{method.name}": _Method(
-        message_factory.GetMessageClass(method.input_type),
-        message_factory.GetMessageClass(method.output_type),
-        method.client_streaming,
-        method.server_streaming,
+    path: _Method(
+        MESSAGES[method.input_type.full_name],
+        MESSAGES[method.output_type.full_name],
+        path in CLIENT_STREAMS,
+        path in SERVER_STREAMS,
     )
-    for file in (rpc_pb2, v3lock_pb2, v3election_pb2)
-    for service in file.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
+    for path, method in methods_of(rpc_pb2, v3lock_pb2, v3election_pb2).items()
 }
 
 

@@ -15,7 +15,15 @@ from google.protobuf.message import DecodeError, Message
 from podwire.etcd.core import errors
 from podwire.etcd.core.counts import MethodCounts, Traffic
 from podwire.etcd.core.errors import Code, EtcdError
-from podwire.etcd.core.pb import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
+from podwire.etcd.core.pb import (
+    CLIENT_STREAMS,
+    SERVER_STREAMS,
+    health_pb2,
+    methods_of,
+    rpc_pb2,
+    v3election_pb2,
+    v3lock_pb2,
+)
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import CLUSTER_VERSION, SERVER_VERSION
 
@@ -70,16 +78,9 @@ SERVICES = frozenset(
 
 # "unary", "server_stream" or "bidi_stream" of every method, by path.
 KINDS = {
-    f"/{service.full_name}/{method.name}": (
-        "bidi_stream"
-        if method.client_streaming
-        else "server_stream"
-        if method.server_streaming
-        else "unary"
-    )
-    for file in (rpc_pb2, v3lock_pb2, v3election_pb2, health_pb2)
-    for service in file.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
+    **dict.fromkeys(methods_of(rpc_pb2, v3lock_pb2, v3election_pb2, health_pb2), "unary"),
+    **dict.fromkeys(SERVER_STREAMS, "server_stream"),
+    **dict.fromkeys(CLIENT_STREAMS, "bidi_stream"),
 }
 
 

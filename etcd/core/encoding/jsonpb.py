@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import binascii
 import json
+from collections.abc import MutableSequence
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf import json_format
@@ -76,7 +77,8 @@ def _mismatch(value: Value, go_type: str) -> GoJsonError:
 
 
 def _set(message: Message, field: _Field, value: Value) -> None:
-    if field.is_repeated:
+    # Old versions of protobuf lack ``is_repeated``, and new ones ``label``.
+    if isinstance(getattr(message, field.name), MutableSequence):
         if not isinstance(value, list):
             raise _mismatch(value, "[]json.RawMessage")
         into = getattr(message, field.name)

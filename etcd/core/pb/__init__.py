@@ -3,13 +3,54 @@
 To regenerate them, run these commands at the top of the repository::
 
     python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. podwire/etcd/core/pb/*.proto
-    sed -i -f etcd/core/pb/private_pool.sed etcd/core/pb/*_pb2.py
+    sed -i -f etcd/core/pb/portable.sed etcd/core/pb/*_pb2.py
+
+The second command replaces protoc's code by a call of ``define_messages``.  That code rejects any
+runtime older than the generator, and the pure Python runtime lets it fill the default pool.
 """
 
-from typing import Final
+from typing import Any, Final
 
+from google.protobuf import reflection
 from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
+from google.protobuf.message import Message
 
 # Virtual time loads these messages into the test's process, where the application may register
 # the same names (grpc.health.v1, etcdserverpb) in the default pool.
 POOL: Final = DescriptorPool()
+# The classes of the imported modules, by their full protobuf names.
+MESSAGES: Final[dict[str, type[Message]]] = {}
+# The methods whose requests or responses are streams; protobuf 4's descriptors do not report that.
+CLIENT_STREAMS: Final = frozenset(
+    ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
+)
+SERVER_STREAMS: Final = CLIENT_STREAMS | {
+    "/etcdserverpb.Maintenance/Snapshot",
+    "/grpc.health.v1.Health/Watch",
+    "/v3electionpb.Election/Observe",
+}
+
+
+def define_messages(module: dict[str, Any], serialized: bytes) -> Any:
+    """Add a file's top-level messages and enums to a module's globals; return its descriptor."""
+    # The runtime in C has separate classes of the same shape, which the type stubs lack.
+    pool: Any = POOL
+    metaclass: Any = vars(reflection)["GeneratedProtocolMessageType"]
+    file = pool.AddSerializedFile(serialized)
+    for name, enum in file.enum_types_by_name.items():
+        module[name] = EnumTypeWrapper(enum)
+        module.update({value.name: value.number for value in enum.values})
+    for name, descriptor in file.message_types_by_name.items():
+        attributes = {"DESCRIPTOR": descriptor, "__module__": module["__name__"]}
+        module[name] = MESSAGES[descriptor.full_name] = metaclass(name, (Message,), attributes)
+    return file
+
+
+def methods_of(*modules: Any) -> dict[str, Any]:
+    """Return the descriptors of the generated modules' methods, by their gRPC paths."""
+    methods: dict[str, Any] = {}
+    for module in modules:
+        for service in module.DESCRIPTOR.services_by_name.values():
+            methods |= {f"/{service.full_name}/{each.name}": each for each in service.methods}
+    return methods

@@ -1,7 +1,6 @@
-"""What aetcd sees of a server, as JSON: ``python -m tests.support.etcd.aetcd_scenarios host:port``.
+"""What aetcd sees of a server, as JSON.
 
-Runs as a separate process: aetcd registers etcd's protobuf messages under the same names as
-Podwire, which a process can do only once.
+Run it as ``python -m tests.support.etcd.aetcd_scenarios HOST:PORT``.
 """
 
 from __future__ import annotations
