@@ -17,6 +17,7 @@ from podwire.agents.gossip.node.daemon import GossipDaemon
 from podwire.agents.gossip.node.host_sockets import HostSockets
 from podwire.agents.gossip.node.known_nodes import Directory
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.netfilter.port_alias import PortAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -58,10 +59,12 @@ class Detector:
         self._on_change = on_change
         self._now = asyncio.get_running_loop().time
         self._rng = random.Random(env.rng.getrandbits(64))
-        self._yielding_ports = node.sockets.sockets.yielding_ports if options.yields_port else {}
-        self._port = options.port or PORT
-        if not options.port and PORT in node.taken_ports:
-            self._port += 1
+        self._yields_port = options.yields_port
+        self._yielding_ports = node.sockets.sockets.yielding_ports
+        usual_port = PORT + 1 if PORT in node.taken_ports else PORT
+        self._port = options.port or usual_port
+        self._alias = PortAlias(node.netfilter, self._port, usual_port)
+        if not options.port and usual_port != PORT:
             env.log.info("the pod network has port %d, so memberlist uses %d", PORT, self._port)
         membership: Callable[..., Membership] = Membership
         if options.is_quiet:
@@ -103,6 +106,7 @@ class Detector:
     def set_peers(self, peers: Mapping[str, int]) -> None:
         """Set the addresses of the speakers that should be members."""
         former, self._peers = self._peers, peers
+        self._alias.addresses = {self._member.own.ip, *peers.values()}
         new = [name for name in self._missing() if name not in former]
         self._awaited = {name: at for name, at in self._awaited.items() if name in peers}
         self._awaited |= dict.fromkeys(new, self._now() + JOIN_S)
@@ -146,6 +150,7 @@ class Detector:
                 self._env.log.error("memberlist cannot listen on port %d: %s", self._port, error)
             finally:
                 self._yielding_ports.pop(self._port, None)
+                self._alias.disable()
             self._is_bound = False
             self._on_change()
             await asyncio.sleep(REBIND_S)
@@ -153,7 +158,9 @@ class Detector:
             self._awaited = dict.fromkeys(self._missing(), self._now() + JOIN_S)
 
     def _offer_port(self) -> None:
-        self._yielding_ports[self._port] = self._daemon.close
+        if self._yields_port:
+            self._yielding_ports[self._port] = self._daemon.close
+            self._alias.enable()
 
     def _missing(self) -> list[str]:
         records = ((name, self._member.member(name)) for name in self._peers)

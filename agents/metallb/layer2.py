@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
     # By Service: the node of its condition, and the interfaces that answer instead, or None.
     Overrides = Mapping[str, tuple[str, list[str] | None]]
@@ -68,6 +69,7 @@ class Layer2Node:
     ip: int
     kubeconfig: KubeConfig
     sockets: StackNetwork
+    netfilter: Netfilter
     servers: ServerNetwork | None
     taken_ports: Collection[int]
     machine_address: Callable[[str], int | None]

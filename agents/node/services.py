@@ -234,7 +234,8 @@ class Services:
         from podwire.agents.metallb.layer2 import run_layer_2
         from podwire.agents.node.units.layer2_speaker import layer_2_node
 
-        node = layer_2_node(self.config, self.uplink, self._speaker, self._speaker_state)
+        netfilter = self.kernel.root.netfilter
+        node = layer_2_node(self.config, self.uplink, netfilter, self._speaker, self._speaker_state)
         await self._supervise_speaker(lambda env: run_layer_2(node, env), self._leave_memberlist)
 
     def _leave_memberlist(self) -> None:

@@ -13,8 +13,9 @@ LEVELS: Final = ("all", "debug", "info", "warn", "error", "none")
 class MemberlistOptions(NamedTuple):
     """``port`` is 0 for the default one, and ``key`` is empty for no encryption.
 
-    If ``yields_port``, any program that binds the port takes it from the speaker.  If
-    ``is_quiet``, the speaker sends fewer probes than MetalLB while all members respond.
+    If ``yields_port``, any program that binds the port takes it from the speaker, and a firewall
+    may admit the default port instead.  If ``is_quiet``, the speaker sends fewer probes than
+    MetalLB while all members respond.
     """
 
     port: int = 0

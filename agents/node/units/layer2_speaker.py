@@ -16,11 +16,16 @@ if TYPE_CHECKING:
     from podwire.agents.node.speaker import Speaker
     from podwire.agents.node.units.journal import Journal
     from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 
 def layer_2_node(
-    config: NodeConfig, uplink: Uplink, responder: Speaker, state: SpeakerState
+    config: NodeConfig,
+    uplink: Uplink,
+    netfilter: Netfilter,
+    responder: Speaker,
+    state: SpeakerState,
 ) -> Layer2Node:
     """Describe the node for its speaker."""
     links = uplink.links
@@ -35,6 +40,7 @@ def layer_2_node(
         config.ip,
         config.kubeconfig_of(SPEAKER),
         uplink.network,
+        netfilter,
         uplink.servers,
         {each.port for each in config.pod_network.traffic()},
         machine_address,

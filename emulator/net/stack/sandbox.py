@@ -86,11 +86,12 @@ class Chance:
 @contextlib.contextmanager
 def rules_only(netfilter: Netfilter) -> Iterator[None]:
     """Let chains without NAT run without side effects; much cheaper than a ``Sandbox``."""
+    before = netfilter.sandbox, netfilter.log.is_muted
     netfilter.sandbox, netfilter.log.is_muted = Chance(), True
     try:
         yield
     finally:
-        netfilter.sandbox, netfilter.log.is_muted = None, False
+        netfilter.sandbox, netfilter.log.is_muted = before
 
 
 class Sandbox(Chance):

@@ -210,6 +210,41 @@ def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> N
     podwire.run(scenario, time="virtual")
 
 
+def allow_list(port: int) -> str:
+    """Return a script that admits only one port between nodes, in both directions."""
+    return f"""
+        iptables -N NODES
+        iptables -A NODES -m conntrack --ctstate ESTABLISHED -p tcp -j ACCEPT
+        iptables -A NODES -p tcp --dport {port} -j ACCEPT
+        iptables -A NODES -p udp --dport {port} -j ACCEPT
+        iptables -A NODES -j REJECT
+        iptables -A INPUT -i eth0 -j NODES
+        iptables -A OUTPUT -o eth0 -j NODES
+    """
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("network", "usual_port"), [("flannel", 7946), ("gossip", 7947)])
+@pytest.mark.thorough("gossip-7947")
+def test_a_firewall_may_admit_the_built_in_speakers_by_either_port(
+    network: str, usual_port: int
+) -> None:
+    async def scenario() -> None:
+        options = {"nodes": 3, "clients": 1, "dns": False, "network": network}
+        async with podwire.Cluster(**options, time="virtual") as cluster:
+            for node, port in ((FIRST, usual_port), (SECOND, usual_port), (THIRD, 61946)):
+                assert (await cluster.exec(node, "sh", "-ec", allow_list(port))).exit_code == 0
+            await cluster.apply(WEB.replace("NODE", THIRD))
+            await until_answered_by(cluster, FIRST)
+            await asyncio.sleep(20)  # speakers that cannot join would have given up
+            await until_answered_by(cluster, FIRST, timeout_s=3)
+            assert not await listeners(cluster, FIRST, usual_port)
+            async with cluster.poweroff(FIRST):
+                await until_answered_by(cluster, SECOND, timeout_s=12)
+
+    podwire.run(scenario, time="virtual")
+
+
 async def listeners(cluster: podwire.Cluster, node: str, port: int) -> list[str]:
     """Return the protocol and the address of each socket that listens on a port."""
     rows = map(str.split, (await cluster.exec(node, "ss", "-lntu")).stdout.splitlines())

@@ -153,7 +153,7 @@ class Netfilter(PacketFilter):
         self.shapes: dict[str, Shape] = {}
         # Tables of nftables, from the first on.
         self.nftables: Ruleset | None = None
-        self._walker = Walker(self, netns)
+        self.walker = Walker(self, netns)
         nothing: tuple[Table, Chain] | None = None
         self._raw = [nothing] * len(Hook)
         self._mangle = [nothing] * len(Hook)
@@ -196,7 +196,7 @@ class Netfilter(PacketFilter):
         entering = hook in _ENTERS
         if entering:
             if (base_chain := self._raw[hook]) is not None:
-                drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+                drop = self.walker.run(*base_chain, packet, in_dev, out_dev)
                 if drop is not None:
                     return drop
             if self.tracking:
@@ -209,7 +209,7 @@ class Netfilter(PacketFilter):
             if self._waiting is not None and packet.proto == TCP and ct_state(packet) == CT_NEW:
                 self.settle()
         if (base_chain := self._mangle[hook]) is not None:
-            drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+            drop = self.walker.run(*base_chain, packet, in_dev, out_dev)
             if drop is not None:
                 return drop
         if nftables is not None:
@@ -225,7 +225,7 @@ class Netfilter(PacketFilter):
             if drop is not None:
                 return drop
         if (base_chain := self._filter[hook]) is not None:
-            drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+            drop = self.walker.run(*base_chain, packet, in_dev, out_dev)
             if drop is not None:
                 return drop
         if packet.ct is not None and hook in _LEAVES:
@@ -292,7 +292,7 @@ class Netfilter(PacketFilter):
             base_chain = self._nat[hook]
             # The first that translates a packet decides.
             if base_chain is not None and not connection.status & done:
-                drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+                drop = self.walker.run(*base_chain, packet, in_dev, out_dev)
                 if drop is not None:
                     return drop
             if not connection.status & done:

@@ -186,11 +186,17 @@ class Walker:
     def __init__(self, env: RuleEnvironment, netns: str) -> None:
         self._env = env
         self._netns = netns
+        # What replaces ``run`` for the packets from or to a port; see ``port_alias.py``.
+        self.by_port: dict[int, Callable[[Table, Chain, Packet, str, str], Drop | None]] = {}
 
     def run(
         self, table: Table, chain: Chain, packet: Packet, in_dev: str, out_dev: str
     ) -> Drop | None:
         """Walk a built-in chain; its policy decides if no rule does."""
+        if self.by_port:
+            port = packet.dport if packet.dport in self.by_port else packet.sport
+            if port in self.by_port:
+                return self.by_port[port](table, chain, packet, in_dev, out_dev)
         verdict = self._walk(table, chain, packet, in_dev, out_dev)
         if verdict is None:
             if packet.nf_trace:
