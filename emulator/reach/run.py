@@ -186,7 +186,12 @@ def run(request: Request, progress: Progress) -> Reachability:
         base_inputs = read(
             request.base, namespace=request.namespace, build=request.build, is_base=True
         )
-    inputs = read(request.inputs, namespace=request.namespace, build=request.build)
+    inputs = read(
+        request.inputs,
+        namespace=request.namespace,
+        build=request.build,
+        counts_replicas=bool(request.without),
+    )
     if not request.questions:
         reject_if_empty(inputs, base_inputs)
     base = _scenario(base_inputs, settings, without=()) if base_inputs else None

@@ -62,6 +62,23 @@ class Kustomization:
                 changes.append(str(field))
         return changes
 
+    def patches(self, field: str) -> list[Any] | None:
+        """Return the parsed patches of a field, or None if one is unreadable or has options."""
+        patches: list[Any] = []
+        for entry in items(self.fields, field):
+            text, path = dig(entry, "patch"), dig(entry, "path")
+            if isinstance(entry, str):
+                text, path = (entry, None) if ":" in entry else (None, entry)
+            try:
+                if path and (file := self.directory / str(path)).is_file():
+                    text = files.read_file(file, is_named=True).text
+                if not isinstance(text, str) or dig(entry, "options"):
+                    return None
+                patches += load_yaml(text, repeated_keys=True)
+            except (OSError, UsageError):
+                return None
+        return patches or None
+
 
 def load(file: Path) -> Kustomization | None:
     """Return the kustomization in a file, or None if it is another file; raises UsageError."""

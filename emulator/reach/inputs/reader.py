@@ -91,15 +91,20 @@ def read(
     namespace: str = "default",
     build: bool = False,
     is_base: bool = False,
+    counts_replicas: bool = False,
 ) -> Inputs:
     """Read the sources in their order; ``-`` is standard input, and a mapping is an object.
 
     An object replaces an earlier one of the same name.  ``build`` allows running kustomize and
-    Helm.  The base of a comparison may be empty.  Raises UsageError with a line for each invalid
-    field.
+    Helm.  The base of a comparison may be empty.  With ``counts_replicas``, a kustomization that
+    sets them must be built.  Raises UsageError with a line for each invalid field.
     """
     paths = [os.fspath(source) for source in sources if not isinstance(source, Mapping)]
-    reader = _Reader(namespace, Sources(paths, namespace, build=build), may_be_empty=is_base)
+    has_objects = len(paths) < len(sources)
+    named = Sources(
+        paths, namespace, build=build, has_objects=has_objects, counts_replicas=counts_replicas
+    )
+    reader = _Reader(namespace, named, may_be_empty=is_base)
     for number, source in enumerate(sources, 1):
         try:
             reader.read_source(source, number)
@@ -124,7 +129,7 @@ class _Reader:
         # The kustomization or chart of the current file.
         self._package = ""
         self._indirect = indirect.Collector(namespace)
-        self._gaps: list[str] = []
+        self._gaps = list(sources.gaps)
         self._accepted: dict[_Key, _Accepted] = {}
         # The objects of the current source, within which a repeated name draws a warning.
         self._of_source: dict[_Key, _Accepted] = {}

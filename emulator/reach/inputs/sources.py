@@ -1,7 +1,7 @@
 """Turns the paths that the user has named into the texts of what they deploy.
 
 A kustomization or a chart deploys something other than its files.  It is built if the user has
-asked for that, and otherwise rejected, unless building it would change nothing.
+asked for that, and otherwise rejected, unless building it would change no connection.
 """
 
 from __future__ import annotations
@@ -34,11 +34,26 @@ class _Source(NamedTuple):
 class Sources:
     """The named paths of one input, which are examined together: one may include another."""
 
-    def __init__(self, names: Sequence[str], namespace: str, *, build: bool) -> None:
-        """Raises UsageError if the paths are ambiguous, or need to be built without ``build``."""
+    def __init__(
+        self,
+        names: Sequence[str],
+        namespace: str,
+        *,
+        build: bool,
+        has_objects: bool,
+        counts_replicas: bool,
+    ) -> None:
+        """Raises UsageError if the paths are ambiguous, or need to be built without ``build``.
+
+        ``has_objects`` is true if the input also has objects that were passed as mappings.
+        """
+        self._is_complete = not has_objects and STDIN not in names
+        self._counts_replicas = counts_replicas
         self._namespace = namespace
         # How each package was built.
         self.notes: list[str] = []
+        # What was left out of kustomizations that are not built.
+        self.gaps: list[str] = []
         self._sources: dict[str, _Source] = {}
         for name in names:
             if name not in (STDIN, ""):
@@ -47,7 +62,7 @@ class Sources:
         # The package that lists each file, by the file's real path.
         self._listed_by: dict[Path, Package] = {}
         self._is_built = False
-        if difference := self._first_difference():
+        if difference := self._first_difference(is_exact=build):
             if not build:
                 raise _advice(*difference, namespace)
             self._is_built = True
@@ -71,7 +86,7 @@ class Sources:
                 covered.add(name)
         return covered
 
-    def _first_difference(self) -> tuple[Package, str] | None:
+    def _first_difference(self, *, is_exact: bool) -> tuple[Package, str] | None:
         """Return a package that deploys something other than the files, with the reason."""
         deployed: list[Package] = []
         territory: set[Path] = set()
@@ -87,8 +102,15 @@ class Sources:
             for path in source.paths:
                 if files.is_read(path, is_named=not source.is_directory):
                     read[files.real(path)] = path
+        tolerance = unbuilt.Tolerance(
+            read, is_complete=self._is_complete, counts_replicas=self._counts_replicas
+        )
+
+        def changes_of(kustomization: kustomizations.Kustomization) -> list[str]:
+            return kustomization.changes if is_exact else tolerance.changes_of(kustomization)
+
         for package in deployed:
-            if reason := unbuilt.difference(package, read, self._namespace):
+            if reason := unbuilt.difference(package, read, self._namespace, changes_of):
                 return package, reason
             self._listed_by |= dict.fromkeys(unbuilt.listed_files(package), package)
         for real_path, path in read.items():
@@ -97,6 +119,7 @@ class Sources:
             if unbuilt.affects_report(files.read_file(path, is_named=True)):
                 around = [each for each in deployed if is_within(path, territory_of(path_of(each)))]
                 return (around or deployed)[0], f"it does not include {path}"
+        self.gaps = tolerance.warnings
         return None
 
     def read(self, name: str) -> Iterator[files.File]:

@@ -1,20 +1,30 @@
 """Decides whether the files of a package, read as they are, give the objects that it deploys.
 
 They do if the package lists exactly the manifests that are read, and changes none of them.
+``Tolerance`` also accepts changes that affect no connection.
 """
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.kube.manifests.cursor import ManifestError
 from podwire.emulator.kube.manifests.reader import Reader
-from podwire.emulator.reach.inputs import capacity, files, foreign, indirect, kinds, kustomizations
+from podwire.emulator.reach.inputs import (
+    capacity,
+    files,
+    foreign,
+    harmless,
+    indirect,
+    kinds,
+    kustomizations,
+)
 from podwire.emulator.reach.inputs.charts import Chart
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Callable, Collection, Iterator
     from pathlib import Path
 
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -37,17 +47,70 @@ def listed_files(package: Package) -> set[Path]:
     return paths - included.keys()
 
 
-def difference(package: Package, read: Collection[Path], namespace: str) -> str:
+class Tolerance:
+    """Leaves out the fields of kustomizations that change no connection, with a warning."""
+
+    def __init__(self, read: Collection[Path], *, is_complete: bool, counts_replicas: bool) -> None:
+        """``read`` has the real paths of the files; if ``is_complete``, they are all the input."""
+        self.warnings: list[str] = []
+        self._read = read
+        self._is_complete = is_complete
+        self._counts_replicas = counts_replicas
+
+    def changes_of(self, kustomization: Kustomization) -> list[str]:
+        """Return the fields that may change a connection."""
+        if not kustomization.changes:
+            return []
+        context = self._context(kustomization)
+        remaining = []
+        for field in kustomization.changes:
+            is_patch = field in harmless.PATCH_FIELDS
+            value = kustomization.patches(field) if is_patch else kustomization.fields.get(field)
+            if not harmless.is_harmless(field, value, context):
+                remaining.append(field)
+        self.warnings.append(
+            f"{kustomization.file} is read without its {listed(kustomization.changes, MAX_NAMED)}, "
+            "so findings can differ. Add --build (in Python, build=True) to apply everything."
+        )
+        return remaining
+
+    def _context(self, kustomization: Kustomization) -> harmless.Context:
+        objects, includes_all = None, False
+        # Only labels need the objects, for which all files are parsed once more.
+        if self._is_complete and {"labels", "commonLabels"} & {*kustomization.changes}:
+            objects = [obj for of_file in self._objects.values() for obj in of_file]
+            includes_all = self._objects.keys() <= listed_files(kustomization)
+        return harmless.Context(objects, includes_all, self._counts_replicas)
+
+    @cached_property
+    def _objects(self) -> dict[Path, list[Object]]:
+        """The objects of each file that has any."""
+        found = {}
+        for path in self._read:
+            try:
+                if objects := list(_relevant_objects(files.read_file(path, is_named=True))):
+                    found[path] = objects
+            except ManifestError:
+                continue  # The error is reported when the file is read.
+        return found
+
+
+def difference(
+    package: Package,
+    read: Collection[Path],
+    namespace: str,
+    changes_of: Callable[[Kustomization], list[str]],
+) -> str:
     """Return why a package must be built, or "".
 
     ``read`` has the real paths of the files that are read without building, and ``namespace`` is
-    that of the objects without one.
+    that of the objects without one.  ``changes_of`` returns the fields that need a build.
     """
     if isinstance(package, Chart):
         return _chart_difference(package, read)
     included = kustomizations.with_included(package)
     for kustomization in included.values():
-        if changes := kustomization.changes:
+        if changes := changes_of(kustomization):
             return f"{kustomization.file} has {listed(changes, MAX_NAMED)}"
         for entry in kustomization.entries:
             path = files.real(kustomization.directory / entry)

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.reach.inputs.reader import read
 from tests.support.reach.manifests import obj
 from tests.support.reach.trees import (
     CHART,
@@ -104,6 +106,33 @@ def test_what_deploys_something_else_is_rejected(tree: dict[str, Any], reason: s
     problem, advice, _command = error_of("in").splitlines()
     assert reason in problem
     assert "--build" in advice
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("configMapGenerator", [{"name": "settings", "literals": ["LOG_LEVEL=info"]}]),
+        ("commonLabels", {"team": "a"}),
+        ("patches", [{"patch": "spec: {replicas: 2}"}, {"path": "patch.json"}]),
+        ("patchesStrategicMerge", ["spec: {replicas: 2}"]),
+    ],
+)
+def test_a_change_of_no_connection_warns_and_is_built_on_request(field: str, value: Any) -> None:
+    write({"a.yaml": account("a"), "kustomization.yaml": listing("a.yaml", **{field: value})})
+    write({"patch.json": [{"op": "remove", "path": "/spec/strategy"}]})
+    assert names("in") == ["a"]
+    (warning,) = read(["in"]).gaps
+    assert warning.startswith(f"in/kustomization.yaml is read without its {field},")
+    assert "PATH" in error_of("in", build=True)
+
+
+def test_an_outage_needs_the_replicas_and_labels_need_all_selectors() -> None:
+    fields = {"replicas": [{"name": "a", "count": 2}], "labels": [{"pairs": {"team": "a"}}]}
+    write({"a.yaml": account("a"), "kustomization.yaml": listing("a.yaml", **fields)})
+    with pytest.raises(UsageError, match="has replicas\n"):
+        read(["in"], counts_replicas=True)
+    with pytest.raises(UsageError, match="has labels\n"):
+        read(["in", account("b")])
 
 
 def test_a_namespace_also_changes_references_and_namespaces() -> None:
