@@ -12,6 +12,7 @@ first versions of serf.  A node has these tags:
 - ``addr6``, ``podcidr6``: with IPv6, its address and the subnet with the number of ``podcidr``
 - ``ports``: the real UDP ports of its VXLAN and carrier packets, ``8472,8473``
 - ``links``: its links that do not work; see ``links.report``
+- ``user:links``: the tag that a user has set as ``links``, if any
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ MAX_PARSED: Final = 4096
 LINKS: Final = "links"
 NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", "ports")
 ALL_LINKS_OK: Final = "ok"
+_USER_LINKS: Final = "user:links"
 
 
 def emit_tags(tags: Mapping[str, str]) -> bytes:
@@ -54,6 +56,19 @@ def parse_tags(meta: bytes) -> dict[str, str]:
         return {str(key, "utf-8"): str(value, "utf-8") for key, value in tags.items()}
     except (TypeError, UnicodeDecodeError):
         raise GossipMessageError(f"tags: {tags!r:.80} are not strings") from None
+
+
+def stored_name(name: str) -> str:
+    """Return the name in a Meta of a user's tag, which must not replace the link report."""
+    return _USER_LINKS if name == LINKS else name
+
+
+def shown_tags(meta: bytes) -> dict[str, str]:
+    """Return a member's tags for users, whose ``links`` hides the report; see ``parse_tags``."""
+    tags = parse_tags(meta)
+    if _USER_LINKS in tags:
+        tags[LINKS] = tags.pop(_USER_LINKS)
+    return tags
 
 
 def lacks_only_links(meta: bytes, planned: bytes) -> bool:

@@ -33,7 +33,7 @@ from podwire.agents.gossip.core.serf.messages import (
     parse_serf,
 )
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.core.tags import parse_tags
+from podwire.agents.gossip.core.tags import shown_tags
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.regexp import compile_regexp
 
@@ -255,7 +255,7 @@ class Queries:
     def _is_addressed(self, filters: Iterable[bytes]) -> bool:
         """True if all filters let this member answer."""
         own = self._member.own
-        tags = parse_tags(own.meta)
+        tags = shown_tags(own.meta)
         for each in filters:
             try:
                 value = unpack(each[1:])

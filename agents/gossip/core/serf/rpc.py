@@ -39,7 +39,14 @@ from podwire.agents.gossip.core.serf.queries import (
     tag_filter,
 )
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.core.tags import LINKS, NODE_TAGS, emit_tags, parse_tags
+from podwire.agents.gossip.core.tags import (
+    LINKS,
+    NODE_TAGS,
+    emit_tags,
+    parse_tags,
+    shown_tags,
+    stored_name,
+)
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.net.addr import parse_ip
@@ -306,9 +313,9 @@ class RpcSession:
         self._keys[query_key] = _KeyResponses(seq, now + timeout_s, expected)
 
     def _set_tags(self, tags: Mapping[str, str], deleted: Collection[str]) -> None:
+        tags = {stored_name(name): value for name, value in tags.items()}
+        deleted = [stored_name(name) for name in deleted]
         for name in (*tags, *deleted):
-            if name == LINKS:
-                raise RpcError(f"tag {name} lists this node's broken links and cannot be changed")
             if name in NODE_TAGS:
                 raise RpcError(f"tag {name} identifies this node's location and cannot be changed")
         old = parse_tags(self._member.own.meta)
@@ -330,7 +337,7 @@ class RpcSession:
 
     def _row(self, record: MemberRecord) -> dict[str, Any]:
         try:
-            tags = parse_tags(record.meta)
+            tags = shown_tags(record.meta)
         except GossipMessageError:
             tags = {}
         return {
@@ -395,7 +402,7 @@ class RpcSession:
                 "encrypted": str(member.is_encrypted).lower(),
                 **{name: str(value) for name, value in member.counters().items()},
             },
-            "tags": parse_tags(member.own.meta),
+            "tags": shown_tags(member.own.meta),
             "event_handlers": {},
         }
 

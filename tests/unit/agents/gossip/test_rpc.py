@@ -186,6 +186,16 @@ def test_tags_that_describe_the_node_network_are_immutable() -> None:
     assert "exceeds limit" in client.error("tags", {"Tags": {"long": "x" * 600}})
 
 
+def test_a_users_tag_links_is_listed_but_is_no_link_report() -> None:
+    client = Client()
+    assert client.error("tags", {"Tags": {"links": "mine"}}) == ""
+    assert "links" not in parse_tags(client.member.own.meta)
+    _, found = client.ask("members-filtered", {"Tags": {"links": "mine"}})
+    assert [each["Tags"] for each in found["Members"]] == [{"links": "mine"}]
+    assert client.error("tags", {"DeleteTags": ["links"]}) == ""
+    assert parse_tags(client.member.own.meta) == {}
+
+
 @pytest.mark.parametrize("data", [b"\x01", b"\xc1", b"\x81\xa7Command\xa1x\x80", b"\x91" * 3000])
 def test_an_invalid_request_closes_the_connection(data: bytes) -> None:
     with pytest.raises(GossipMessageError, match="serf RPC"):
